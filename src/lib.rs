@@ -77,16 +77,21 @@
 //! is entered for a line, so an `EnvFilter` directive for an outer span does not apply.
 //! `cargo test` shows the lines only with `--nocapture`.
 //!
-//! A warning about a held lock, such as its loss, is inside the span in which the lock was
-//! acquired. So the span stays open for as long as the guard lives. A loss that shows only after
-//! the guard was dropped is logged outside the span.
+//! A warning about a section's lock, such as its loss, is inside the span in which the section runs.
+//! A guard keeps no span open, so a warning about its lock only names the lock.
 //!
-//! A program that exits should not lose its last warnings. So the following wait for the queue:
-//! [`settled`](Redlock::settled), a shutdown or drain, a release or section whose lock was lost,
-//! and an `atexit` handler. The handler runs when `main` returns or, except on Windows, when the
-//! program calls [`exit`](std::process::exit). Each wait lasts for at most 1 s, and is skipped if
-//! the subscriber or recorder has already been stuck for 1 s. Your other threads keep running
-//! during the exit, so the handler stops waiting as soon as one line has taken 100 ms.
+//! A queued line keeps its caller's span open, and a program that exits should not lose its last
+//! warnings. So some calls wait for the queue, after their work on the masters:
+//!
+//! | call | waits for up to | unless |
+//! |---|---|---|
+//! | a request that fails, a release, the end of a section | 100 ms | the log has been behind for 100 ms |
+//! | a release or section whose lock was lost, [`settled`](Redlock::settled), a shutdown or drain | 1 s | the subscriber or recorder has been stuck for 1 s |
+//! | an `atexit` handler | 1 s | one line has taken 100 ms, because your other threads keep running meanwhile |
+//!
+//! The handler runs when `main` returns or, except on Windows, when the program calls
+//! [`exit`](std::process::exit). Other calls never wait, among them a request that succeeds and
+//! [`Guard::lost`]. So [call `settled`](guide::monitoring#logs) before you flush your own log.
 //!
 //! ## What your own threads can still do
 //!

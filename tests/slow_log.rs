@@ -136,3 +136,21 @@ async fn a_release_or_a_section_returns_although_the_log_is_blocked() {
         eventually("the loss is logged", async || WRITTEN.has_loss_of(&name)).await;
     }
 }
+
+/// If each call waited for its full 100 ms, these would outlast the limit against hangs.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_log_delays_no_later_release_or_refusal() {
+    let _turn = TURN.lock().await;
+    let client = client(1);
+    IS_BLOCKED.store(true, Ordering::SeqCst);
+    let _lost = lost_lock(Kind::Plain, "blocked for others", &client).await;
+    for _ in 0..1_000 {
+        let guard = client.0.lock("a").await.unwrap();
+        client.0.lock("a").try_once().await.unwrap_err();
+        guard.release().await.unwrap();
+    }
+    let was_written = WRITTEN.has_loss_of("blocked for others");
+    IS_BLOCKED.store(false, Ordering::SeqCst);
+    assert!(!was_written);
+    client.0.settled().await;
+}

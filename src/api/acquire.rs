@@ -245,7 +245,8 @@ impl<K: Kind> Request<K> {
     /// Acquires the locks that a *section*, the user's closure, will run under, and starts their
     /// automatic extension. Returns the guards, and the request's `finish_on_loss` option: whether
     /// the section may run to its end after a lock is lost.
-    async fn acquire_for_section<T>(self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
+    async fn acquire_for_section<T>(mut self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
+        self.options.is_open_ended = false;
         let finish_on_loss = self.options.finish_on_loss;
         let guard = self.auto_extend().execute().await?;
         Ok((K::into_guards(guard), finish_on_loss))

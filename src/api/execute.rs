@@ -1,12 +1,14 @@
 //! Carries out a request: validates it, waits for the lock, and applies the options to the lock.
 
 use std::future::Future;
+use std::pin::pin;
 use std::slice;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
 use tokio::runtime::Handle;
 
+use crate::api::finish::finish;
 use crate::api::guard::Guard;
 use crate::api::kind::Kind;
 use crate::api::request::{Options, Request};
@@ -28,15 +30,15 @@ impl<K: Kind> Request<K> {
     /// Carries out the request: acquires the lock within the request's limits, and returns the
     /// guard.
     pub(super) async fn execute(&self) -> Result<K::Guard, LockError> {
-        self.run_tracked(|activity| async {
+        let request = pin!(self.run_tracked(|activity| async {
             let progress = self.begin_wait()?;
             admission::enter_early(&self.coordinator, activity, &progress).await?;
             // Box the future of `acquire`, so that its memory is allocated only now. While the
             // masters hang, thousands of requests may wait in `enter_early` above, and they
             // should stay small.
             Box::pin(K::acquire(self, &progress)).await
-        })
-        .await
+        }));
+        finish(self.coordinator.clock, request, Result::is_ok).await
     }
 
     /// Runs `acquire` inside a tracing span, cancels `acquire` at a shutdown, and records the
@@ -191,11 +193,7 @@ impl<K> Request<K> {
         // failed request would leave a long-lived key behind.
         for guard in guards {
             guard.lease_state().claim().keep_taken_for(min_hold);
-            // Measure how long the lock is held, except for an election's leader, which holds its
-            // lock indefinitely on purpose.
-            if !self.options.is_leader {
-                telemetry::start_hold(guard.lease_state());
-            }
+            telemetry::start_hold(guard.lease_state(), self.options.intent());
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use crate::error::{ExtendError, LeaseTooShort, ReleaseError};
 use crate::lease::{
     ExtensionFaults, LeaseState, LossReason, deadline, extend, monitor, reserve, telemetry,
 };
-use crate::runtime::log::HoldersSpan;
+use crate::runtime::log;
 
 /// Holds a lock until the lock is released or the *lease* ends. The lease is the time for which the
 /// holder may rely on the lock.
@@ -49,9 +49,6 @@ pub struct Guard {
     /// Whether `release` has sent the release. If so, `drop` does nothing. This avoids the system
     /// call with which a release on drop checks whether the process has forked.
     is_released: bool,
-    /// Keeps the caller's tracing span open, so that later warnings about the lock are logged
-    /// inside the span.
-    _holders_span: Option<Arc<HoldersSpan>>,
 }
 
 /// The result of a successful release: the lock was held until then.
@@ -70,7 +67,6 @@ impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
         Self {
             _shutdown_blocker: lease.masters().users.token(),
-            _holders_span: lease.telemetry.capture_span(),
             lease,
             is_released: false,
         }
@@ -228,6 +224,9 @@ impl Guard {
         {
             extended = extend(&self.lease, &masters, terms, timeout).await;
         }
+        if matches!(extended, Err(ExtendError::Lost { .. })) {
+            telemetry::report_late_use(&self.lease);
+        }
         #[cfg(feature = "metrics")]
         telemetry::count_extension(&extended);
         extended
@@ -364,8 +363,8 @@ impl Guard {
     /// master has not answered by then, the release is repeated in the background until the master
     /// answers.
     ///
-    /// If the lock was lost, the call then waits up to 1 s until the warning is [in the
-    /// log](crate#logs-and-metrics).
+    /// If lines are still on their way [to the log](crate#logs-and-metrics), the call then waits
+    /// for them: up to 1 s if the lock was lost, and otherwise up to 100 ms.
     ///
     /// # Errors
     ///
@@ -383,19 +382,33 @@ impl Guard {
     /// If the future is dropped, even before its first poll, the lock is released in
     /// the background.
     #[doc(alias = "unlock")]
-    pub async fn release(mut self) -> Result<Released, ReleaseError> {
+    pub async fn release(self) -> Result<Released, ReleaseError> {
+        let clock = self.lease.masters().clock;
+        let (result, was_lost) = self.release_on_masters().await;
+        log::wait_after_release(clock, was_lost).await;
+        result
+    }
+}
+
+impl Guard {
+    /// Like [`release`](Self::release), but does not wait for the log. Also returns whether the
+    /// lock was lost.
+    pub(super) async fn release_on_masters(mut self) -> (Result<Released, ReleaseError>, bool) {
         let lease_was_over = !self.is_valid();
         if lease_was_over && self.lease.masters().is_forked() {
             // This is a forked child, where every inherited lease counts as over. The lock belongs
             // to the parent process, so nothing is sent.
             let report = RoundReport::default();
-            return Err(ReleaseError::NotHeld { report });
+            return (Err(ReleaseError::NotHeld { report }), false);
         }
         // Read the reason for the loss first, because the release ends the lease with a reason of
         // its own.
         let loss = lease_was_over.then(|| self.lease.loss()).flatten();
         let mut release = self.lease.release();
         self.is_released = true;
+        if lease_was_over {
+            telemetry::report_late_use(&self.lease);
+        }
         let verdict = release.confirm().await;
         let pending = *release.pending();
         let replies = release.replies();
@@ -433,18 +446,9 @@ impl Guard {
                 report: replies.report(),
             }),
         };
-        if lease_was_over || is_gone {
-            // Drop the guard before waiting for the log. A shutdown waits for the guard, and must
-            // not be delayed by a slow log.
-            let coordinator = self.lease.claim().coordinator.clone();
-            drop((release, self));
-            coordinator.wait_until_logged().await;
-        }
-        result
+        (result, lease_was_over || is_gone)
     }
-}
 
-impl Guard {
     pub(crate) fn lease_state(&self) -> &Arc<LeaseState> {
         &self.lease
     }

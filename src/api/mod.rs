@@ -15,6 +15,7 @@ pub(crate) mod builder;
 #[cfg(feature = "serde")]
 pub(crate) mod config;
 mod execute;
+pub(crate) mod finish;
 pub(crate) mod guard;
 pub(crate) mod handle;
 pub(crate) mod inspection;

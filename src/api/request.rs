@@ -12,6 +12,7 @@ use crate::api::kind::{Fenceable, Kind, Plain, Shared};
 use crate::api::permit::OneOf;
 use crate::coordinator::Coordinator;
 use crate::error::LockError;
+use crate::lease::telemetry::Intent;
 use crate::settings::{Retry, SurviveFailover, Wait};
 
 /// A request for a lock, made by [`Redlock::lock`](crate::Redlock::lock).
@@ -38,6 +39,9 @@ use crate::settings::{Retry, SurviveFailover, Wait};
 /// | `Shutdown` | a [shutdown](crate::Redlock::shutdown) or [drain](crate::Redlock::drain) has begun |
 /// | `NoRuntime` | the request was polled outside of a tokio runtime; nothing was sent |
 /// | `NoThread` | the system has no thread or file descriptor to spare for [`blocking`](crate::blocking); nothing was sent |
+///
+/// Before an error returns, the releases of the request's keys are written to all open connections.
+/// So the process may exit at once, and even a stalled master removes the key when it resumes.
 ///
 /// # Cancel safety
 ///
@@ -68,6 +72,20 @@ pub(crate) struct Options {
     /// Whether this is the lock of a leader election. A leader holds its lock indefinitely on
     /// purpose, so the lock's age is not reported, and the token marks the holder as a leader.
     pub(crate) is_leader: bool,
+    /// Whether the request has set `max_hold` to no limit, and returns a guard.
+    pub(crate) is_open_ended: bool,
+}
+
+impl Options {
+    pub(super) fn intent(&self) -> Intent {
+        if !self.is_open_ended && !self.is_leader {
+            Intent::Release
+        } else if self.auto_extend {
+            Intent::Keep
+        } else {
+            Intent::KeepOrLetExpire
+        }
+    }
 }
 
 impl Request {
@@ -87,6 +105,7 @@ impl Request {
                 min_hold: Duration::ZERO,
                 finish_on_loss: false,
                 is_leader: false,
+                is_open_ended: false,
             },
             kind: Plain,
             coordinator,
@@ -115,6 +134,8 @@ impl Request {
     /// Before the deadline, the loss of a read lock is noticed only at the next extension. A read
     /// lock can't be upgraded to a write lock. A task that holds a read lock and requests another
     /// can deadlock, if a writer has begun to wait in between.
+    ///
+    /// Kvrocks and Garnet grant no read locks, because their `SET NX` would ignore them.
     ///
     /// Other Redlock libraries have no read locks. Their locks use the same key, and so act as
     /// write locks.
@@ -312,12 +333,18 @@ impl<K: Kind> Request<K> {
     ///
     /// After this time no extension is sent. The lock lasts for up to one more TTL, and then ends
     /// with the reason [`MaxHold`](crate::LossReason::MaxHold). So a section that hangs does not
-    /// keep other clients waiting for ever. Without automatic extension, `max_hold` has no effect.
+    /// keep other clients waiting for ever. Without automatic extension, `max_hold` ends no lock.
+    ///
+    /// `Duration::MAX` on the request also tells the log and the metrics that a guard is held for
+    /// long on purpose, so that it never counts as [stuck](crate::guide::monitoring#alerts). Without
+    /// automatic extension, such a guard may also be left to expire. That counts as a loss only if
+    /// an extension has failed, or if you call `extend` or `release` too late. Sections always count.
     ///
     /// **`max_hold` does not cut a lease short: with a `max_hold` of 1 s, the lock still lasts for
     /// the default TTL of 10 s.** For a lock that ends sooner, set a short [`ttl`](Self::ttl) too.
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.options.max_hold = longest;
+        self.options.is_open_ended = longest == Duration::MAX;
         self
     }
 

@@ -9,6 +9,7 @@ use futures::FutureExt;
 use thiserror::Error;
 use tracing::Instrument;
 
+use crate::api::finish::finish;
 use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
 use crate::api::several::release_all;
@@ -16,7 +17,7 @@ use crate::api::unfinished::{UnfinishedSection, UnreadResult};
 use crate::error::report::RoundReport;
 use crate::error::{LockError, ReleaseError};
 use crate::lease::{LeaseState, LossReason};
-use crate::runtime::log::{log, text};
+use crate::runtime::log::{self, SectionSpan, log, text};
 
 /// Spawns a section on the caller's runtime, and awaits the result. The section's locks must
 /// already be held. If the caller drops this future and the section then fails, a warning is
@@ -67,8 +68,20 @@ where
     F: FnOnce(LeaseHandle) -> S,
     S: Future,
 {
+    let (_span, guards) = lend_span(guards);
     let outcome = run_until_stopped(&guards, section, finish_on_loss).await;
     release_after_section(guards, outcome).await
+}
+
+/// Has the warnings about these locks logged inside the caller's span, until the first result is
+/// dropped. The guards come second, so that they are released before the span can close (S28).
+pub(crate) fn lend_span(guards: Vec<Guard>) -> (Option<SectionSpan>, Vec<Guard>) {
+    let span = SectionSpan::current().inspect(|SectionSpan(slot)| {
+        for guard in &guards {
+            guard.lease_state().telemetry.set_section_span(slot);
+        }
+    });
+    (span, guards)
 }
 
 /// Runs the section until the section returns, a lock is lost, or a shutdown or drain stops the
@@ -136,15 +149,15 @@ pub(crate) async fn release_after_section<T>(
     guards: Vec<Guard>,
     outcome: Result<T, HoldError<T>>,
 ) -> Result<T, HoldError<T>> {
-    if matches!(outcome, Err(HoldError::Lost { .. })) {
-        let coordinator = guards[0].lease_state().claim().coordinator.clone();
-        drop(guards);
-        // The program may exit on this error, so let the warning about the loss reach the log
-        // first.
-        coordinator.wait_until_logged().await;
-        return outcome;
-    }
-    let value = outcome?;
+    let value = match outcome {
+        Ok(value) => value,
+        Err(error) => {
+            let clock = guards[0].lease_state().masters().clock;
+            finish(clock, pin!(async { drop(guards) }), |()| false).await;
+            log::wait_after_release(clock, matches!(error, HoldError::Lost { .. })).await;
+            return Err(error);
+        }
+    };
     for error in release_all(guards).await {
         match error {
             ReleaseError::NotHeld { report } => {

@@ -19,6 +19,7 @@ use crate::kinds::exclusive::Exclusive;
 use crate::kinds::several;
 use crate::lease::LossReason;
 use crate::lease::target::MAX_CONCURRENT_ROUNDS;
+use crate::runtime::log;
 use crate::waiting::progress::WaitProgress;
 
 /// The maximum number of resources in one `lock_all` request. With many more, acquiring the locks
@@ -106,18 +107,23 @@ impl Kind for AllOf {
 /// Releases the locks, `MAX_CONCURRENT_ROUNDS` at a time. Returns the errors of the releases that
 /// failed, in the order of the guards.
 pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
+    let Some(clock) = guards
+        .first()
+        .map(|guard| guard.lease_state().masters().clock)
+    else {
+        return Vec::new();
+    };
     let mut guards = guards.into_iter();
     let mut errors = Vec::new();
+    let mut was_any_lost = false;
     while guards.len() > 0 {
-        let released = join_all(
-            guards
-                .by_ref()
-                .take(MAX_CONCURRENT_ROUNDS)
-                .map(Guard::release),
-        )
-        .await;
-        errors.extend(released.into_iter().filter_map(Result::err));
+        let some = guards.by_ref().take(MAX_CONCURRENT_ROUNDS);
+        for (result, was_lost) in join_all(some.map(Guard::release_on_masters)).await {
+            errors.extend(result.err());
+            was_any_lost |= was_lost;
+        }
     }
+    log::wait_after_release(clock, was_any_lost).await;
     errors
 }
 

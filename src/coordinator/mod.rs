@@ -47,7 +47,7 @@ use crate::settings::Settings;
 pub(crate) struct Coordinator {
     pub(crate) settings: Arc<Settings>,
     pub(crate) observer: Observer,
-    clock: Clock,
+    pub(crate) clock: Clock,
     /// Each master's address, with the function that opens a connection to it.
     openers: Vec<(Arc<str>, Opener)>,
     process: PerProcess<Mutex<ProcessState>>,

@@ -49,13 +49,6 @@ impl Coordinator {
         self.activity().incidents.flush(self.clock.now());
     }
 
-    /// Waits a moment for the lines that are queued or announced. A holder can see its loss before
-    /// the warning is written, and may exit on it.
-    pub(crate) async fn wait_until_logged(&self) {
-        // Boxed, to keep the future of every release small.
-        Box::pin(flush::until(self.clock, log::flush())).await;
-    }
-
     /// Waits a moment for the queued lines and measurements.
     pub(crate) async fn wait_until_reported(&self) {
         // Both waits count from now, so their limits don't add up.

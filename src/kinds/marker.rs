@@ -18,9 +18,9 @@ use crate::error::LockError;
 use crate::error::report::RoundReport;
 use crate::format::swap::{Swap, TicketId};
 use crate::format::token::Token;
-use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::lease::telemetry::warn;
+use crate::lease::{LeaseState, restore_min_validity};
 use crate::master::{Action, Command, Fault};
 use crate::round::claim::Claim;
 use crate::round::cleanup::Cleanup;
@@ -28,7 +28,7 @@ use crate::round::explain::explain;
 use crate::round::marker::{Marker, limit_for_all, restore, set};
 use crate::round::replies::Replies;
 use crate::runtime::incident::IncidentKind;
-use crate::settings::timing::{SINGLE_TRY_TIMEOUT, URGENT_RECONNECT_DELAY};
+use crate::settings::timing::{LOSS_MARGIN, SINGLE_TRY_TIMEOUT, URGENT_RECONNECT_DELAY};
 use crate::waiting::progress::WaitProgress;
 use crate::{attempt, round};
 
@@ -169,9 +169,13 @@ impl PendingMarker {
     /// quorum has confirmed the commit: other clients skip the job as soon as one master has the
     /// committed marker.
     ///
-    /// The marker is removed if the future is dropped, the job's lock is lost, or the masters
-    /// reject the commit with a permanent fault.
-    pub(crate) async fn commit(self, marker: &Marker, job: &LeaseState) -> Result<(), LockError> {
+    /// The marker is removed if the future is dropped, the job's lock is lost or has no more than
+    /// `min_validity` left, or the masters reject the commit with a permanent fault.
+    pub(crate) async fn commit(
+        self,
+        marker: &Marker,
+        job: &Arc<LeaseState>,
+    ) -> Result<(), LockError> {
         let Self {
             claim,
             commit_timeout,
@@ -188,17 +192,11 @@ impl PendingMarker {
         let undo = UndoCommit::new(&claim, &key, Token::stored(&value, false));
         let mut commit = claim.release();
         // On masters that have not confirmed the commit by the timeout, the commit goes on in the
-        // background.
-        let _ = timeout(commit_timeout, job.unless_ended(commit.confirm())).await;
-        if job.loss().is_some() {
-            let claim = job.claim();
-            return Err(claim.refused(
-                Refusal::TooLate,
-                claim.report(),
-                job.resource(),
-                marker.terms,
-            ));
-        }
+        // background. The wait leaves the run its `min_validity`, because a refusal after the commit
+        // could make another request skip a job that never ran.
+        let limit = commit_timeout.min(job.spare_validity().saturating_sub(LOSS_MARGIN));
+        let _ = timeout(limit, job.unless_ended(commit.confirm())).await;
+        restore_min_validity(job).await?;
         if commit.replies().agreed().is_empty() {
             let refused = commit.replies().error(
                 Refusal::NoQuorum,

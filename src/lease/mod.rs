@@ -75,5 +75,5 @@ pub(crate) use self::extend::{extend, repair};
 pub use self::extension_log::ExtensionFaults;
 pub use self::loss::LossReason;
 pub(crate) use self::min_hold::lengthen_to_min_hold;
-pub(crate) use self::reserve::reserve;
+pub(crate) use self::reserve::{reserve, restore_min_validity};
 pub(crate) use self::state::LeaseState;

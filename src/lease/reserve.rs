@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tokio::time::timeout;
 
 use super::LeaseState;
 use super::deadline::wait_with_own_timer;
-use crate::error::LeaseTooShort;
+use crate::error::{LeaseTooShort, LockError};
 
 /// Makes sure that each lease lasts for `wanted` from now. If one lease is too short, all are
 /// extended, because the others could become too short while that one is being extended.
@@ -26,6 +27,22 @@ pub(crate) async fn reserve(
         join_all(leases.iter().map(extend_now)).await;
     }
     ensure()
+}
+
+/// Makes sure that more than `min_validity` is left of a lease, after a step of its request that has
+/// taken time (S2). Waits for one extension if necessary, and otherwise fails the request.
+pub(crate) async fn restore_min_validity(lease: &Arc<LeaseState>) -> Result<(), LockError> {
+    if lease.spare_validity().is_zero() && can_extend_to(lease, Duration::ZERO) {
+        let limit = lease
+            .masters()
+            .long_timeout(lease.terms().ttl().as_duration());
+        // The check below shows whether the extension came in time.
+        let _ = Box::pin(timeout(limit, extend_now(lease))).await;
+    }
+    if lease.loss().is_some() || lease.spare_validity().is_zero() {
+        return Err(lease.refuse_as_too_late());
+    }
+    Ok(())
 }
 
 /// Whether an extension is allowed now, and would give a lease of at least `wanted`.

@@ -341,12 +341,9 @@ impl LeaseState {
     /// Ends the lease, wakes all who wait for that, and stops the background work. Returns `reason`,
     /// or the earlier reason if the lease was already over.
     pub(crate) fn end(&self, reason: LossReason) -> LossReason {
-        // Prepare for the warning that `log_loss` logs below. The holder can see the loss before
-        // that call, and may at once exit the process or drop the guard. `announce` makes an exit
-        // wait for the warning. The reference from `holders_span` keeps the guard's tracing span
-        // open for the warning.
-        let is_loss = reason != LossReason::Released;
-        let _kept_for_warning = is_loss.then(|| (log::announce(), self.telemetry.holders_span()));
+        // The holder can see the loss before `log_loss` is called below, and may exit the process
+        // at once. `announce` makes an exit wait for the warning.
+        let _announced = (reason != LossReason::Released).then(log::announce);
         let mut status = self.status();
         if let Some(earlier) = &status.loss {
             return earlier.clone();
@@ -362,9 +359,13 @@ impl LeaseState {
         }
         self.changed.notify_waiters();
 
+        let is_left_to_expire = || self.telemetry.may_expire() && self.extension_faults().is_none();
         let reported = match &reason {
+            LossReason::Expired if is_left_to_expire() => &LossReason::Released,
             // The lease had expired unnoticed before the release, so log and count a loss.
-            LossReason::Released if !lease.is_valid(self.now()) => &LossReason::Expired,
+            LossReason::Released if !lease.is_valid(self.now()) && !is_left_to_expire() => {
+                &LossReason::Expired
+            }
             reason => reason,
         };
         if *reported != LossReason::Released {

@@ -1,7 +1,7 @@
 //! Tells the log and the metrics how long a lock is held, and how it ends.
 
 use std::mem;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Wake;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::round::replies::Replies;
 #[cfg(feature = "metrics")]
 use crate::runtime::clock::Clock;
 use crate::runtime::incident::{IncidentKind, Occurrence};
-use crate::runtime::log::HoldersSpan;
+use crate::runtime::log::SpanSlot;
 use crate::runtime::mutex::lock;
 use crate::runtime::scheduler::{Timer, new_timer_id};
 use crate::settings::timing::{LONG_HOLD, SUSPENSION_POLL};
@@ -30,17 +30,29 @@ const LOST: &str = "a lock was lost";
 /// end is counted exactly once.
 pub(crate) struct HoldTelemetry {
     phase: Mutex<Phase>,
-    /// The tracing span in which the lock was acquired. The guard has the strong reference, so that
-    /// the span closes as soon as the guard is gone.
-    holders_span: OnceLock<Weak<HoldersSpan>>,
+    /// The caller's tracing span, while a section runs under the lock.
+    section_span: OnceLock<SpanSlot>,
+}
+
+/// What a holder means to do with its lock, which decides what is worth an alert.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Intent {
+    /// Release it after some work. A long hold may mean that the work hangs.
+    Release,
+    /// Keep it for any length of time.
+    Keep,
+    /// Keep it by manual extensions, or let it expire.
+    KeepOrLetExpire,
 }
 
 /// The phases come in this order. A lock that is lost skips `Releasing`.
 enum Phase {
     Held {
         /// When the caller got the lock. `None` while the request still waits for further locks.
-        /// Always `None` for an election's leader, which is expected to hold its lock for long.
+        /// Always `None` for a holder that means to keep its lock.
         since: Option<Moment>,
+        /// The holder may let the lock expire.
+        may_expire: bool,
         /// The timer for the warning about a long hold. The field stays set after the timer has
         /// fired, so that each lock gets only one warning.
         long_hold_timer: Option<Timer>,
@@ -48,7 +60,8 @@ enum Phase {
         #[cfg(feature = "metrics")]
         _held_gauge: metrics::GaugeGuard,
     },
-    /// The owner has released the lock, but the replies may yet show that the lock was lost before.
+    /// The owner has released the lock or let it expire. The replies to the release, or a late call
+    /// of the owner, may yet show that the lock was lost.
     Releasing {
         #[cfg(feature = "metrics")]
         held_for: Duration,
@@ -65,24 +78,18 @@ impl HoldTelemetry {
         Self {
             phase: Mutex::new(Phase::Held {
                 since: None,
+                may_expire: false,
                 long_hold_timer: None,
                 #[cfg(feature = "metrics")]
                 _held_gauge: metrics::GaugeGuard::held(),
             }),
-            holders_span: OnceLock::new(),
+            section_span: OnceLock::new(),
         }
     }
 
-    /// Remembers the current tracing span, so that later warnings about this lock are logged in it.
-    /// That lasts until the result is dropped.
-    pub(crate) fn capture_span(&self) -> Option<Arc<HoldersSpan>> {
-        let span = HoldersSpan::capture()?;
-        self.holders_span.get_or_init(|| Arc::downgrade(&span));
-        Some(span)
-    }
-
-    pub(super) fn holders_span(&self) -> Option<Arc<HoldersSpan>> {
-        self.holders_span.get()?.upgrade()
+    /// Later warnings about this lock are logged inside the span, for as long as it is in the slot.
+    pub(crate) fn set_section_span(&self, span: &SpanSlot) {
+        self.section_span.get_or_init(|| span.clone());
     }
 
     /// Sets the timer for the warning about a long hold. Does nothing if the lease `current` ends
@@ -160,26 +167,34 @@ impl HoldTelemetry {
         }
     }
 
+    pub(super) fn may_expire(&self) -> bool {
+        matches!(*lock(&self.phase), Phase::Held { may_expire, .. } if may_expire)
+    }
+
     fn is_detached(&self) -> bool {
         matches!(*lock(&self.phase), Phase::Releasing { is_detached, .. } if is_detached)
     }
 }
 
 /// Starts measuring how long the lock is held, for the metrics and the warning about a long hold.
-pub(crate) fn start_hold(lease: &Arc<LeaseState>) {
+pub(crate) fn start_hold(lease: &Arc<LeaseState>, intent: Intent) {
     #[cfg(feature = "metrics")]
     if may_be_sampled(lease.masters().clock) {
         metrics::sample(lease);
     }
-    if let Phase::Held { since, .. } = &mut *lock(&lease.telemetry.phase) {
-        *since = Some(lease.now());
+    if let Phase::Held {
+        since, may_expire, ..
+    } = &mut *lock(&lease.telemetry.phase)
+    {
+        *since = (intent == Intent::Release).then(|| lease.now());
+        *may_expire = intent == Intent::KeepOrLetExpire;
     }
     lease
         .telemetry
         .schedule_long_hold_warning(lease, lease.lease());
 }
 
-/// Logs a warning about this lock, inside the holder's tracing span. If many warnings of the same
+/// Logs a warning about this lock, inside the tracing span of its section. If many warnings of the same
 /// `kind` come at once, the later ones are only counted, and the count is logged.
 pub(crate) fn warn(
     lease: &LeaseState,
@@ -194,7 +209,7 @@ pub(crate) fn warn(
         reason,
     };
     let coordinator = &lease.claim.coordinator;
-    match lease.telemetry.holders_span() {
+    match lease.telemetry.section_span.get() {
         Some(span) => span.around(|| coordinator.warn(occurrence)),
         None => coordinator.warn(occurrence),
     }
@@ -221,6 +236,14 @@ pub(crate) fn report_release(lease: &LeaseState, loss: Option<RoundReport>) {
     let reason = loss.map_or(LossReason::Released, |report| LossReason::Gone { report });
     if lease.telemetry.count_release(&reason) && reason != LossReason::Released {
         log_loss(lease, &reason, Duration::ZERO);
+    }
+}
+
+/// Logs and counts a lock that seemed to be left to expire, but that its holder still relies on.
+/// Does nothing if the lock's end was counted already.
+pub(crate) fn report_late_use(lease: &LeaseState) {
+    if lease.telemetry.count_release(&LossReason::Expired) {
+        log_loss(lease, &LossReason::Expired, Duration::ZERO);
     }
 }
 

@@ -15,6 +15,7 @@ use crate::master::{Action, Command, Confirmations, LateReplies, UnconfirmedRele
 use crate::round::claim::{Claim, Sent};
 use crate::round::replies::Replies;
 use crate::round::{VoteCounter, run};
+use crate::runtime::receipt::Receipts;
 use crate::settings::timing::RELEASE_GRACE;
 
 impl Claim {
@@ -149,7 +150,12 @@ impl Release {
                 masters.all[master].remember_release(release);
             }
         }
-        let mut replies = Replies::send(masters, &command);
+        let send = || Replies::send(masters, &command);
+        let mut replies = if pending.may_have_key.is_empty() {
+            Receipts::waive(send)
+        } else {
+            send()
+        };
         // A stopped server executes the release when it goes on, even if this process has ended by
         // then.
         replies.ask_skipped(replies.silent().intersection(pending.may_have_key));

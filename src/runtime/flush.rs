@@ -1,11 +1,11 @@
 //! Waits until queued reports are delivered; see [`Outbox::flush`](super::outbox::Outbox::flush).
-//! Such waits are rare and short, so they poll.
+//! Such waits are short, so they poll.
 
 use std::thread;
 
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use crate::runtime::clock::Clock;
 use crate::settings::timing::FLUSH_POLL;
@@ -17,13 +17,21 @@ pub(crate) fn block_until(mut is_flushed: impl FnMut() -> bool) {
     }
 }
 
-/// Waits until `is_flushed`, with the timer of the caller's runtime.
-pub(crate) async fn until(clock: Clock, mut is_flushed: impl FnMut() -> bool) {
+/// Waits until `is_flushed`, with the timer of the caller's runtime. `emptied` ends a pause early.
+pub(crate) async fn until<F: Future>(
+    clock: Clock,
+    emptied: impl Fn() -> F,
+    mut is_flushed: impl FnMut() -> bool,
+) {
     if may_be_paused(clock) || Handle::try_current().is_err() {
         return block_until(is_flushed);
     }
-    while !is_flushed() {
-        sleep(FLUSH_POLL).await;
+    loop {
+        let emptied = emptied();
+        if is_flushed() {
+            return;
+        }
+        let _ = timeout(FLUSH_POLL, emptied).await;
     }
 }
 

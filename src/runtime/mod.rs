@@ -14,6 +14,7 @@ pub(crate) mod offload;
 pub(crate) mod outbox;
 pub(crate) mod per_process;
 pub(crate) mod random;
+pub(crate) mod receipt;
 pub(crate) mod recent;
 pub(crate) mod rounded;
 pub(crate) mod scheduler;

@@ -3,9 +3,13 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, mem, thread};
+
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 use crate::runtime::mutex::lock;
 use crate::settings::timing::{REPORT_TIMEOUT, THREAD_RETRY_INTERVAL};
@@ -18,6 +22,9 @@ pub(crate) fn survives(code: impl FnOnce()) -> bool {
 pub(crate) struct Outbox<T> {
     state: Mutex<OutboxState<T>>,
     filled: Condvar,
+    emptied: Notify,
+    /// Whether `behind_since` is set. Every release reads this, so it is outside the mutex.
+    is_behind: AtomicBool,
 }
 
 struct OutboxState<T> {
@@ -32,6 +39,8 @@ struct OutboxState<T> {
     is_delivering: bool,
     /// Since when the thread has been in code of the program.
     busy_since: Option<Instant>,
+    /// Since when there have been undelivered reports without a break.
+    behind_since: Option<Instant>,
     /// The thread waits for `filled`. Only then is a notification worth its system call.
     is_asleep: bool,
     thread: ThreadState,
@@ -54,10 +63,13 @@ impl<T> Default for Outbox<T> {
                 announced: 0,
                 is_delivering: false,
                 busy_since: None,
+                behind_since: None,
                 is_asleep: false,
                 thread: ThreadState::NotStarted,
             }),
             filled: Condvar::new(),
+            emptied: Notify::new(),
+            is_behind: AtomicBool::new(false),
         }
     }
 }
@@ -73,6 +85,10 @@ impl<T> Outbox<T> {
         }
         state.reports.push_back(report);
         state.added += 1;
+        if state.behind_since.is_none() {
+            state.behind_since = Some(Instant::now());
+            self.is_behind.store(true, Ordering::Relaxed);
+        }
         let is_asleep = mem::take(&mut state.is_asleep);
         drop(state);
         if is_asleep {
@@ -103,6 +119,12 @@ impl<T> Outbox<T> {
         let mut state = lock(&self.state);
         state.is_delivering = false;
         state.busy_since = None;
+        if state.reports.is_empty() && state.behind_since.take().is_some() {
+            self.is_behind.store(false, Ordering::Relaxed);
+            drop(state);
+            self.emptied.notify_waiters();
+            state = lock(&self.state);
+        }
         if state.reports.is_empty() && !limit.is_zero() {
             state.is_asleep = true;
             let woken = self.filled.wait_timeout(state, limit);
@@ -135,6 +157,20 @@ impl<T> Outbox<T> {
 
     pub(crate) fn is_empty(&self) -> bool {
         lock(&self.state).reports.is_empty()
+    }
+
+    pub(crate) fn is_behind(&self) -> bool {
+        self.is_behind.load(Ordering::Relaxed)
+    }
+
+    /// For how long there have been undelivered reports. `None` if there are none.
+    pub(crate) fn behind_for(&self) -> Option<Duration> {
+        lock(&self.state).behind_since.map(|since| since.elapsed())
+    }
+
+    /// Completes when the thread has next delivered all reports.
+    pub(crate) fn emptied(&self) -> Notified<'_> {
+        self.emptied.notified()
     }
 
     /// How many reports were dropped since the last call.

@@ -37,6 +37,15 @@ impl<T> PerProcess<T> {
         link.value.get_or_init(|| init(parent))
     }
 
+    /// Whether the newest value meets the condition. That saves a system call, but in a forked child
+    /// it may be the parent's value.
+    pub(crate) fn newest_is(&self, is_met: impl FnOnce(&T) -> bool) -> bool {
+        match self.child.get() {
+            Some(child) => child.newest_is(is_met),
+            None => self.value.get().is_some_and(is_met),
+        }
+    }
+
     /// Takes this link if it is unused, and returns whether it is this process's.
     fn try_own(&self) -> bool {
         let process = process::id();

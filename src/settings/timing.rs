@@ -160,9 +160,9 @@ pub(crate) const SECOND_LOOK_AFTER: Duration = ms(750);
 /// The longest wait for the subscriber or the recorder, where the program may be about to exit.
 pub(crate) const REPORT_TIMEOUT: Duration = secs(1);
 
-/// The exit of the process does not wait for a subscriber that has needed this long for one line.
-/// Other threads still run meanwhile, and the program may exit in order to stop them.
-pub(crate) const STUCK_AT_EXIT: Duration = ms(100);
+/// A thread of the library that needs this long for a moment's work counts as stuck. Neither the end
+/// of a call nor the exit of the process waits for it any longer.
+pub(crate) const STUCK_THREAD: Duration = ms(100);
 
 /// How often such a wait looks at the queue.
 pub(crate) const FLUSH_POLL: Duration = ms(1);

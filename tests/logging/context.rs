@@ -1,10 +1,6 @@
 //! Another thread writes the lines, but they keep the spans and the subscriber of their caller.
 
-use std::pin::pin;
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Wake, Waker};
-
-use redquorum::{Guard, MemoryMaster, Wait};
+use redquorum::{MemoryMaster, Wait};
 use tracing::Instrument;
 use tracing_subscriber::filter::LevelFilter;
 
@@ -65,21 +61,34 @@ async fn a_scoped_subscriber_gets_its_lines_after_its_scope_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_warning_of_a_loss_is_inside_the_span_that_acquired_the_lock() {
+async fn a_guard_keeps_no_span_open_and_the_warning_of_its_loss_names_the_lock() {
     for kind in Kind::all_but(&[Kind::Blocking]).filter(|kind| kind.has_guard()) {
         let (log, _logging) = Log::of_thread_with_span_ends();
         let masters = masters::<1>();
-        let call = kind.call(&redlock(&masters), KEY).auto_extend();
+        let call = kind.call(&redlock(&masters), "stock").auto_extend();
         let span = tracing::info_span!("order", id = 7);
         let held = call.acquire(Wait::No).instrument(span).await.unwrap();
+        let ends = log.lines_with("order{id=7}: logging::context: close");
+        assert_eq!(ends.len(), 1, "{kind:?}");
         masters[0].kill();
         held.lease().lost().await;
-        assert_eq!(log.lines_with(LOSS).len(), 1, "{:#?}", log.lines());
-        let ends = || log.lines_with("order{id=7}: logging::context: close").len();
-        assert_eq!(ends(), 0, "{kind:?}");
-        drop(held);
-        assert_eq!(ends(), 1, "{kind:?}");
+        let losses = log.lines_with("WARN redquorum::incident: a lock was lost");
+        assert!(losses[0].contains("stock"), "{:#?}", log.lines());
     }
+}
+
+#[tokio::test]
+async fn the_warning_of_a_jobs_loss_is_inside_its_span() {
+    let (log, _logging) = Log::of_thread_at(LevelFilter::INFO);
+    let fleet = Fleet::start(1).await;
+    let job = fleet.client().await.lock(KEY).once("run", ms(60_000));
+    let running = job.run(async |_| {
+        fleet[0].wipe().await;
+        std::future::pending::<anyhow::Result<()>>().await
+    });
+    let span = tracing::info_span!("order", id = 7);
+    running.instrument(span).await.unwrap_err();
+    assert_eq!(log.lines_with(LOSS).len(), 1, "{:#?}", log.lines());
 }
 
 #[tokio::test]
@@ -94,29 +103,5 @@ async fn the_librarys_thread_warns_inside_the_span_of_a_section() {
     let span = tracing::info_span!("order", id = 7);
     let holding = redlock.lock(KEY).hold(section);
     holding.instrument(span).await.unwrap_err();
-    assert_eq!(log.lines_with(LOSS).len(), 1, "{:#?}", log.lines());
-}
-
-/// Stands for a holder on another thread that is faster than the warning.
-struct DropsWhenWoken(Mutex<Option<Guard>>);
-
-impl Wake for DropsWhenWoken {
-    fn wake(self: Arc<Self>) {
-        drop(self.0.lock().unwrap().take());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_span_outlasts_a_guard_that_is_dropped_as_soon_as_its_loss_is_known() {
-    let (log, _logging) = Log::of_thread_at(LevelFilter::INFO);
-    let masters = masters::<1>();
-    let request = redlock(&masters).lock(KEY).into_future();
-    let span = tracing::info_span!("order", id = 7);
-    let guard = request.instrument(span).await.unwrap();
-    let lost = pin!(guard.lost_token().cancelled_owned());
-    let waker = Waker::from(Arc::new(DropsWhenWoken(Mutex::new(Some(guard)))));
-    assert!(lost.poll(&mut Context::from_waker(&waker)).is_pending());
-    masters[0].wipe();
-    tokio::time::sleep(ms(1_000)).await;
     assert_eq!(log.lines_with(LOSS).len(), 1, "{:#?}", log.lines());
 }

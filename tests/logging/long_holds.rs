@@ -1,5 +1,8 @@
 //! A holder names a lock that it has held for a minute.
 
+use std::time::Duration;
+
+use futures::FutureExt;
 use redquorum::Wait;
 use tokio::time::sleep;
 
@@ -76,4 +79,23 @@ async fn a_thousand_hung_locks_take_two_lines() {
     let lines = log.lines_with(WARNING);
     assert_eq!(lines.len(), 2, "{lines:?}");
     assert!(lines[1].contains("count=1000"), "{lines:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_limit_on_its_hold_a_section_is_named_but_no_guard() {
+    let (log, _logging) = Log::of_thread();
+    let redlock = redlock(&masters::<1>());
+    let request = |name| redlock.lock(name).max_hold(Duration::MAX);
+    let _lease = request("lease").auto_extend().await.unwrap();
+    let _long = request("long").ttl(ms(600_000)).await.unwrap();
+    sleep(ms(300_000)).await;
+    assert_eq!(log.lines(), [""; 0]);
+
+    let work = async || sleep(ms(61_000)).await;
+    request("section").hold(|_| work()).await.unwrap();
+    assert_eq!(log.lines_with(WARNING).len(), 1);
+    sleep(ms(60_000)).await;
+    let job = request("job").once("run", DAY);
+    let _ran = job.run(|_| work().map(anyhow::Ok)).await.unwrap();
+    assert_eq!(log.lines_with(WARNING).len(), 2);
 }

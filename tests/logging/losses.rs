@@ -165,3 +165,30 @@ async fn the_faults_of_real_servers_are_named() {
         rest = after;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_guard_that_may_expire_is_lost_only_if_its_holder_relied_on_it() {
+    // The library monitors only the longer TTL.
+    for ttl in [ms(2_000), ms(30_000)] {
+        for (afterwards, losses) in [("drop", 0), ("release", 1), ("extend", 1), ("outage", 1)] {
+            let (log, _logging) = Log::of_thread();
+            let masters = masters::<1>();
+            let request = redlock(&masters).lock(KEY).ttl(ttl);
+            let guard = request.max_hold(std::time::Duration::MAX).await.unwrap();
+            if afterwards == "outage" {
+                masters[0].kill();
+                guard.extend(ttl).await.unwrap_err();
+            }
+            sleep(2 * ttl).await;
+            assert!(!guard.is_valid());
+            match afterwards {
+                "release" => drop(guard.release().await.unwrap_err()),
+                "extend" => drop(guard.extend(ttl).await.unwrap_err()),
+                _ => drop(guard),
+            }
+            sleep(ms(1_000)).await;
+            let lines = log.lines_with("a lock was lost");
+            assert_eq!(lines.len(), losses, "{ttl:?}, {afterwards}: {lines:?}");
+        }
+    }
+}

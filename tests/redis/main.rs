@@ -21,6 +21,7 @@ mod connect;
 mod connection;
 mod credentials;
 mod election;
+mod exit;
 mod extension;
 mod failover;
 mod fencing;

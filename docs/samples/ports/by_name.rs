@@ -53,7 +53,9 @@ impl NamedLocks {
 
 impl Locks for NamedLocks {
     async fn acquire(&self, name: &str, ttl: Duration) -> Result<bool> {
-        let guard = match self.redlock.lock(name).ttl(ttl).try_once().await {
+        // With this `max_hold`, a lock may be renewed for days or left to expire, without an alert.
+        let request = self.redlock.lock(name).ttl(ttl).max_hold(Duration::MAX);
+        let guard = match request.try_once().await {
             Ok(guard) => guard,
             Err(error) if error.is_busy() => return Ok(false),
             Err(error) => return Err(error.into()),

@@ -156,9 +156,8 @@ impl Builder {
     /// and [`detach`](crate::Guard::detach). Leave room for several round trips, because `lock_all`,
     /// `some_of` and `min_hold` need more than one.
     ///
-    /// A [`once`](crate::Request::once) job starts later than that check, and so can start with less:
-    /// it first reads and commits its marker, and can't be refused after the commit. Call
-    /// [`reserve`](crate::LeaseHandle::reserve) in a job that needs a certain time.
+    /// A [`once`](crate::Request::once) job also starts with more than this time. If reading its
+    /// marker has taken too long, the lock is extended first.
     pub fn min_validity(mut self, validity: Duration) -> Self {
         self.settings.min_validity = validity;
         self

@@ -1,5 +1,6 @@
 //! Turns a guard into a ticket.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Ticket, await_verdict};
+use crate::api::finish::finish;
 use crate::coordinator::Masters;
 use crate::core::{Terms, Ttl};
 use crate::format::swap::{Swap, TicketId};
@@ -103,6 +105,12 @@ impl Guard {
     ///
     /// If the future is dropped, the lock is released in the background.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
+        let clock = self.lease_state().masters().clock;
+        let has_lock = |result: &_| !matches!(result, Err(DetachError::Lost { .. }));
+        finish(clock, pin!(self.swap_for_ticket(ttl)), has_lock).await
+    }
+
+    async fn swap_for_ticket(self, ttl: Duration) -> Result<Ticket, DetachError> {
         let lease = self.lease_state();
         let claim = self.lease_state().claim();
         if claim.token().is_shared() {

@@ -16,13 +16,17 @@ mod start;
 
 use std::fmt;
 use std::ops::Deref;
+use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 #[allow(deprecated)]
 pub use self::deprecated::{OncePer, Run};
 use self::schedule::Schedule;
 use self::start::PreparedRun;
-use crate::api::section::{merge_errors, release_after_section, run_until_stopped, spawn_section};
+use crate::api::finish::finish;
+use crate::api::section::{
+    lend_span, merge_errors, release_after_section, run_until_stopped, spawn_section,
+};
 use crate::kinds::marker;
 use crate::round::marker::Marker;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, Plain, Request, Wait};
@@ -163,7 +167,8 @@ pub enum Outcome<T> {
 }
 
 impl<K: Kind> Once<K> {
-    fn new(request: Request<K>, schedule: Schedule) -> Self {
+    fn new(mut request: Request<K>, schedule: Schedule) -> Self {
+        request.options.is_open_ended = false;
         Self {
             request: request.auto_extend(),
             schedule,
@@ -350,7 +355,7 @@ impl<K: Kind> Once<K> {
         E: From<HoldError>,
     {
         let (guard, marker) = prepared.commit().await.map_err(HoldError::Lock)?;
-        let mut guards = K::into_guards(guard);
+        let (_span, mut guards) = lend_span(K::into_guards(guard));
         let section = |lease| {
             section(RunHandle {
                 lease,
@@ -372,7 +377,8 @@ impl<K: Kind> Once<K> {
         // Record the success before the lock is released, so that the next holder of the lock finds
         // the marker and skips the job (S25).
         if self.until_success && has_succeeded {
-            guards = commit_success(marker, guards).await?;
+            let committing = pin!(commit_success(marker, guards));
+            guards = finish(self.request.coordinator.clock, committing, Result::is_ok).await?;
         }
         merge_errors(release_after_section(guards, ended).await).map(Outcome::Ran)
     }

@@ -1,14 +1,16 @@
 //! Acquires a job's lock, and decides whether the job runs or is skipped. The decision depends on
 //! the *marker*, the key that records an earlier run.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Once;
+use crate::api::finish::finish;
 use crate::api::kind::sealed::GuardSet;
 use crate::kinds::marker::{self, Decision, PendingMarker};
-use crate::lease::LeaseState;
 use crate::lease::target::Target;
+use crate::lease::{LeaseState, restore_min_validity};
 use crate::round::marker::Marker;
 use crate::waiting::admission;
 use crate::waiting::marker::until_job_has_run;
@@ -49,10 +51,17 @@ impl<G: GuardSet> PreparedRun<G> {
     /// The caller must not `.await` anything between this call and the start of the run. If the
     /// caller were cancelled at such an `.await`, the job would count as run without having
     /// started.
-    pub(super) async fn commit(mut self) -> Result<(G, Marker), LockError> {
+    pub(super) async fn commit(self) -> Result<(G, Marker), LockError> {
+        let clock = self.lease().masters().clock;
+        finish(clock, pin!(self.commit_or_release()), Result::is_ok).await
+    }
+
+    async fn commit_or_release(mut self) -> Result<(G, Marker), LockError> {
         let lease = self.guard.first().lease_state();
-        if let Some(pending) = self.pending.take() {
-            pending.commit(&self.marker, lease).await?;
+        match self.pending.take() {
+            Some(pending) => pending.commit(&self.marker, lease).await?,
+            // A spawned run may have waited for its runtime since the decision.
+            None => restore_min_validity(lease).await?,
         }
         lease.claim().keep_taken_for(self.min_hold);
         Ok((self.guard, self.marker))
@@ -63,7 +72,7 @@ impl<K: Kind> Once<K> {
     /// Acquires the job's lock, and checks the marker. Returns `None` if the job has already run.
     pub(super) async fn prepare_run(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
         let request = &self.request;
-        let preparing = request.run_tracked(|activity| async {
+        let preparing = pin!(request.run_tracked(|activity| async {
             self.schedule.check()?;
             let requested = request.coordinator.wall_time();
             let progress = request.begin_wait()?;
@@ -71,8 +80,9 @@ impl<K: Kind> Once<K> {
             // While a quorum of masters hangs, `enter_early` may hold back very many
             // requests. Box the next step, so that each of those waiting futures stays small.
             Box::pin(self.lock_and_decide(requested, &progress)).await
-        });
-        preparing.await
+        }));
+        let has_lock = |prepared: &_| matches!(prepared, Ok(Some(_)));
+        finish(request.coordinator.clock, preparing, has_lock).await
     }
 
     /// Acquires the lock, and decides whether the job runs. Retries until the request's wait or
@@ -133,9 +143,7 @@ impl<K: Kind> Once<K> {
             let Decision::Run(pending) = decision else {
                 return Ok(None);
             };
-            if lease.loss().is_some() {
-                break;
-            }
+            restore_min_validity(lease).await?;
             // Run only if the request is still for the same period. Otherwise decide again for the
             // later period: the earlier period's marker may be missing only because it has just
             // expired.

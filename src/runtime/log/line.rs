@@ -4,8 +4,8 @@ use tracing::dispatcher::{self, Dispatch};
 use tracing::subscriber::NoSubscriber;
 use tracing::{Level, Span};
 
-use super::span::SpanSlot;
-use super::{HoldersSpan, Statement, writer};
+use super::span::{SpanSlot, callers_span};
+use super::{Statement, writer};
 use crate::runtime::ending;
 use crate::runtime::outbox::survives;
 
@@ -13,7 +13,7 @@ use crate::runtime::outbox::survives;
 const CAPACITY: usize = 1 << 15;
 
 /// Lines at `DEBUG` and `TRACE` leave a quarter of the queue to the warning of a lost lock.
-pub(super) const CAPACITY_FOR_DETAILS: usize = CAPACITY / 4 * 3;
+const CAPACITY_FOR_DETAILS: usize = CAPACITY / 4 * 3;
 
 type Write = Box<dyn FnOnce() + Send>;
 
@@ -24,6 +24,7 @@ pub(crate) struct Line {
     /// The subscriber of the thread that has logged, which may be a scoped one. `None` stands for
     /// the global subscriber.
     subscriber: Option<Dispatch>,
+    /// Stays open until the line is written.
     callers_span: Span,
     /// The library's own span, inside the caller's.
     own_span: Option<SpanSlot>,
@@ -35,10 +36,10 @@ impl Line {
         let mut line = Self::without_context(statement, write, None);
         // An ending thread may have lost the thread-locals that a subscriber needs.
         if !ending::is_thread_ending() {
-            line.callers_span = HoldersSpan::or_current();
+            line.callers_span = callers_span();
             line.subscriber = subscriber_of(&line.callers_span)
                 .or_else(|| Some(dispatcher::get_default(Dispatch::clone)));
-            line.own_span = SpanSlot::current();
+            line.own_span = SpanSlot::of_request();
         }
         let capacity = match statement.level() {
             Level::DEBUG | Level::TRACE => CAPACITY_FOR_DETAILS,
@@ -59,22 +60,6 @@ impl Line {
             callers_span: Span::none(),
             own_span: None,
         }
-    }
-
-    /// A line that drops the span that `take` returns, and so may close it.
-    pub(super) fn closing(
-        statement: &'static Statement,
-        take: impl FnOnce() -> Option<Span> + Send + 'static,
-    ) -> Self {
-        let close = move || {
-            let span = take();
-            // A subscriber closes the span's parents through the thread's current subscriber.
-            match span.as_ref().and_then(subscriber_of) {
-                Some(subscriber) => dispatcher::with_default(&subscriber, || drop(span)),
-                None => drop(span),
-            }
-        };
-        Self::without_context(statement, Box::new(close), None)
     }
 
     pub(super) fn subscriber(&self) -> Option<Dispatch> {
@@ -112,7 +97,7 @@ impl Line {
     }
 }
 
-fn subscriber_of(span: &Span) -> Option<Dispatch> {
+pub(super) fn subscriber_of(span: &Span) -> Option<Dispatch> {
     span.with_subscriber(|(_, subscriber)| subscriber.clone())
 }
 

@@ -2,7 +2,6 @@
 //! `redquorum-log` calls it (S28). All other code uses [`log!`] and [`in_span!`], which queue a
 //! [`Line`] for that thread. `make lint` rejects the macros of `tracing` elsewhere.
 
-mod holder;
 mod line;
 mod span;
 mod statement;
@@ -12,13 +11,14 @@ use std::fmt::Display;
 
 use tracing::field::DisplayValue;
 
-pub(crate) use self::holder::HoldersSpan;
 pub(crate) use self::line::Line;
-pub(crate) use self::span::{QueuedSpan, in_span};
+pub(crate) use self::span::{RequestSpan, SectionSpan, SpanSlot, in_span};
 pub(crate) use self::statement::{Statement, statement};
 #[cfg(feature = "testing")]
 pub use self::writer::wait_for_log;
-pub(crate) use self::writer::{announce, flush, write_if_without_thread};
+pub(crate) use self::writer::{
+    announce, catch_up, flush, wait_after_release, write_if_without_thread,
+};
 
 /// Queues an event, if a subscriber or logger may want it. Only then are the arguments evaluated.
 ///

@@ -1,11 +1,15 @@
-//! A span that the log's thread opens and closes, because both call the subscriber.
+//! The spans that other threads need for a line: the library's own span around a request, and the
+//! program's span around a section.
 
 use std::sync::{Arc, Mutex};
 
-use tracing::Span;
+use tracing::{Span, dispatcher};
 
-use super::{Line, Statement, writer};
+use super::line::{Line, subscriber_of};
+use super::{Statement, writer};
+use crate::runtime::ending;
 use crate::runtime::mutex::lock;
+use crate::runtime::outbox::survives;
 
 /// Runs a future in a span at level `DEBUG`: `in_span!("name", field = value; future)`. The fields
 /// are like those of [`log!`](super::log).
@@ -17,42 +21,80 @@ macro_rules! in_span {
         let span = if statement.may_be_wanted() {
             let ($($field,)*) = ($($value,)*);
             let open = move || tracing::span!(tracing::Level::DEBUG, $name, $($field),*);
-            $crate::runtime::log::QueuedSpan::open(statement, open)
+            $crate::runtime::log::RequestSpan::open(statement, open)
         } else {
             None
         };
-        $crate::runtime::log::QueuedSpan::around(span, $future)
+        $crate::runtime::log::RequestSpan::around(span, $future)
     }};
 }
 pub(crate) use in_span;
 
 tokio::task_local! {
-    static CURRENT: Option<QueuedSpan>;
+    static REQUEST: Option<RequestSpan>;
+    static SECTION: SpanSlot;
 }
 
-/// Holds the span while the log's thread has it open.
+/// Lends a span to other threads, until its owner takes it out.
 #[derive(Clone, Default)]
-pub(super) struct SpanSlot(Arc<Mutex<Option<Span>>>);
+pub(crate) struct SpanSlot(Arc<Mutex<Option<Span>>>);
 
 impl SpanSlot {
-    /// The slot of the span whose future is being polled or dropped.
-    pub(super) fn current() -> Option<Self> {
-        let slot = CURRENT.try_with(|span| Some(span.as_ref()?.slot.clone()));
+    /// The slot of the request whose future is being polled or dropped.
+    pub(super) fn of_request() -> Option<Self> {
+        let slot = REQUEST.try_with(|span| Some(span.as_ref()?.slot.clone()));
         slot.ok()?
     }
 
     pub(super) fn span(&self) -> Option<Span> {
         lock(&self.0).clone()
     }
+
+    /// The lines that `log` queues are inside this slot's span, and go to its subscriber.
+    pub(crate) fn around(&self, log: impl FnOnce()) {
+        if ending::is_thread_ending() {
+            return log();
+        }
+        SECTION.sync_scope(self.clone(), log);
+    }
 }
 
-/// Queues the end of its span when it is dropped.
-pub(crate) struct QueuedSpan {
+/// The span of the section that is being logged, or else the thread's. Asking for it reaches no
+/// layer and no writer.
+pub(super) fn callers_span() -> Span {
+    let mut span = Span::none();
+    survives(|| {
+        let sections = SECTION.try_with(SpanSlot::span).ok().flatten();
+        span = sections.unwrap_or_else(Span::current);
+    });
+    span
+}
+
+/// Lends the program's current span while a section runs, for the warnings about its locks.
+pub(crate) struct SectionSpan(pub(crate) SpanSlot);
+
+impl SectionSpan {
+    /// `None` outside of a span, so that a section then costs no allocation.
+    pub(crate) fn current() -> Option<Self> {
+        let span = Some(callers_span()).filter(|span| !span.is_disabled())?;
+        Some(Self(SpanSlot(Arc::new(Mutex::new(Some(span))))))
+    }
+}
+
+impl Drop for SectionSpan {
+    fn drop(&mut self) {
+        let span = lock(&self.0.0).take();
+        survives(|| drop(span));
+    }
+}
+
+/// A span that the log's thread opens and closes, because both call the subscriber.
+pub(crate) struct RequestSpan {
     statement: &'static Statement,
     slot: SpanSlot,
 }
 
-impl QueuedSpan {
+impl RequestSpan {
     /// Queues the start of a span. `None` if the queue is full.
     pub(crate) fn open(
         statement: &'static Statement,
@@ -72,16 +114,23 @@ impl QueuedSpan {
         span: Option<Self>,
         future: F,
     ) -> impl Future<Output = F::Output> {
-        CURRENT.scope(span, future)
+        REQUEST.scope(span, future)
     }
 }
 
-impl Drop for QueuedSpan {
+impl Drop for RequestSpan {
     fn drop(&mut self) {
         let slot = self.slot.clone();
+        let close = move || {
+            let span = lock(&slot.0).take();
+            // A subscriber closes the span's parents through the thread's current subscriber.
+            if let Some(subscriber) = span.as_ref().and_then(subscriber_of) {
+                dispatcher::with_default(&subscriber, || drop(span));
+            }
+        };
         // A full queue must take this line too, or the span would close on this thread. There is
         // only one such line for each start that the queue has taken.
-        let line = Line::closing(self.statement, move || lock(&slot.0).take());
+        let line = Line::without_context(self.statement, Box::new(close), None);
         writer::queue(line, usize::MAX);
     }
 }

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use tracing::Dispatch;
 
 use super::{Line, statement};
+use crate::runtime::clock::Clock;
 use crate::runtime::flush;
 use crate::runtime::outbox::Outbox;
 use crate::runtime::per_process::PerProcess;
 use crate::settings::timing::{
-    FIRST_LOST_LINES_PAUSE, LONGEST_LOST_LINES_PAUSE, REPORT_TIMEOUT, STUCK_AT_EXIT,
+    FIRST_LOST_LINES_PAUSE, LONGEST_LOST_LINES_PAUSE, REPORT_TIMEOUT, STUCK_THREAD,
 };
 
 const THREAD_NAME: &str = "redquorum-log";
@@ -49,6 +50,29 @@ pub(crate) fn flush() -> impl FnMut() -> bool + Send {
     LINES.flush(REPORT_TIMEOUT)
 }
 
+/// Like [`catch_up`], but waits longer for the warning if the lock `was_lost`. A holder can see its
+/// loss before the warning is even queued, and may exit on it.
+pub(crate) async fn wait_after_release(clock: Clock, was_lost: bool) {
+    if was_lost {
+        // Boxed, to keep the future of every release small.
+        Box::pin(flush::until(clock, || LINES.emptied(), flush())).await;
+    } else {
+        catch_up(clock).await;
+    }
+}
+
+/// Waits for the lines so far, at the end of a call that leaves its caller without a lock. The
+/// program may flush its own log next, and the lines keep its spans open. The wait ends once the
+/// thread has been behind for [`STUCK_THREAD`], so a stuck or overloaded log delays no further calls.
+pub(crate) async fn catch_up(clock: Clock) {
+    let is_worth_waiting = || LINES.behind_for().is_some_and(|time| time < STUCK_THREAD);
+    if LINES.newest_is(Outbox::is_behind) && is_worth_waiting() {
+        let mut is_flushed = flush();
+        let is_over = move || is_flushed() || !is_worth_waiting();
+        Box::pin(flush::until(clock, || LINES.emptied(), is_over)).await;
+    }
+}
+
 /// Writes the queued lines here if the system has no thread to spare. The warning that says so
 /// would otherwise never be seen. Only a call of the program may call this.
 pub(crate) fn write_if_without_thread() {
@@ -64,7 +88,7 @@ fn flush_at_exit() {
     static IS_REGISTERED: AtomicBool = AtomicBool::new(false);
 
     extern "C" fn wait_for_lines() {
-        flush::block_until(LINES.flush(STUCK_AT_EXIT));
+        flush::block_until(LINES.flush(STUCK_THREAD));
     }
 
     if !IS_REGISTERED.load(Ordering::Relaxed) && !IS_REGISTERED.swap(true, Ordering::Relaxed) {

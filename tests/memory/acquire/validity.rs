@@ -101,6 +101,45 @@ async fn optional_waits_do_not_use_up_the_smallest_validity() {
     }
 }
 
+/// A job waits for a hung master when it reads its marker, and for a quorum when it commits it.
+#[tokio::test(start_paused = true)]
+async fn s02_a_job_starts_with_the_smallest_validity_whenever_masters_hang() {
+    for kind in Kind::ALL.into_iter().filter(|kind| kind.is_once()) {
+        for (hung, after) in [1, 2]
+            .into_iter()
+            .flat_map(|hung| (0..10).map(move |at| (hung, ms(at))))
+        {
+            let masters = masters::<3>();
+            delay(&masters, &[1; 3]);
+            let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
+            let request = kind.call(&redlock, KEY).acquire(Wait::No);
+            let request =
+                tokio::spawn(async { request.await.map(|held| held.lease().remaining()) });
+            sleep(after).await;
+            masters[..hung].iter().for_each(|master| master.stall());
+            let case = format!("{kind:?}, {hung} hang after {after:?}");
+            match request.await.unwrap() {
+                Ok(left) => assert!(left > ms(9_500), "{case}: {left:?}"),
+                Err(error) => assert_eq!(hung, 2, "{case}: {error}"),
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn attempts_that_use_up_their_validity_without_votes_count_for_max_outage() {
+    for hung in [2, 3] {
+        let masters = masters::<3>();
+        masters[..hung].iter().for_each(|master| master.stall());
+        let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
+        let began = Instant::now();
+        let request = redlock.lock(KEY).wait(ms(60_000)).max_outage(ms(2_000));
+        let error = request.await.unwrap_err();
+        assert!(matches!(error, LockError::NoQuorum { .. }), "{error}");
+        assert!((ms(2_000)..ms(3_000)).contains(&began.elapsed()), "{error}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn s02_slow_replies_never_give_a_lock_that_has_expired() {
     for each_way in 0..130 {

@@ -13,6 +13,7 @@ use super::{Link, RUNTIME_ENDED, SendQueue};
 use crate::core::Moment;
 use crate::master::redis::session::{QueuedCommand, Session};
 use crate::master::{Action, Command, Fault, Need, ReplyTo, UnconfirmedRelease};
+use crate::runtime::receipt::Receipt;
 use crate::settings::timing::{SHORT_TIMEOUT, reply_timeout};
 
 impl Link {
@@ -64,6 +65,9 @@ impl Link {
     }
 
     fn enqueue(&self, mut queue: MutexGuard<'_, SendQueue>, queued: QueuedCommand) {
+        if queued.command.action.is_release() && queue.session.is_some() {
+            queue.receipts.extend(Receipt::issue());
+        }
         let earlier = queue.parked.unpark_before(&queued.command);
         queue.commands.extend(earlier);
         queue.commands.push(queued);
@@ -96,8 +100,8 @@ impl Link {
         self.backlog.set_queued(queue.commands.len());
     }
 
-    /// Takes the queued commands, unless `session` has ended. The empty vector `spare` becomes the
-    /// new queue. `sender` is woken when another command is queued.
+    /// Takes the queued commands and their receipts, unless `session` has ended. The empty vector
+    /// `spare` becomes the new queue. `sender` is woken when another command is queued.
     ///
     /// To save locking the queue twice, the sender also reports here how long a new reply took, and
     /// when it wrote the oldest pipeline that is still `in_flight`.
@@ -107,10 +111,10 @@ impl Link {
         (reply_time, in_flight): (Option<Duration>, Option<Instant>),
         sender: &Waker,
         spare: &mut Vec<QueuedCommand>,
-    ) -> Vec<QueuedCommand> {
+    ) -> (Vec<QueuedCommand>, Vec<Receipt>) {
         let mut queue = self.queue();
         if session.ended.initialized() {
-            return Vec::new();
+            return Default::default();
         }
         if let Some(took) = reply_time {
             // A measurement that raises the short timeout is replaced if replies take less than
@@ -129,11 +133,12 @@ impl Link {
             none => *none = Some(sender.clone()),
         }
         self.backlog.set_queued(0);
-        if queue.commands.is_empty() {
+        let commands = if queue.commands.is_empty() {
             Vec::new()
         } else {
             queue.liveness.record_command(Instant::now);
             mem::replace(&mut queue.commands, mem::take(spare))
-        }
+        };
+        (commands, mem::take(&mut queue.receipts))
     }
 }

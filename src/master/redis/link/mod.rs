@@ -39,6 +39,7 @@ use crate::master::{
 };
 use crate::runtime::mutex::lock;
 use crate::runtime::random;
+use crate::runtime::receipt::Receipt;
 
 const RUNTIME_ENDED: &str = "the runtime of the connection has ended";
 
@@ -79,6 +80,8 @@ struct SendQueue {
     last_fault: Option<Diagnosis>,
     /// The commands to send, in order, as soon as there is a connection.
     commands: Vec<QueuedCommand>,
+    /// The receipts for the releases among `commands`. Empty without a connection.
+    receipts: Vec<Receipt>,
     /// The position of the first command that has asked for a connection since the last dial began.
     first_since_dial: Option<usize>,
     /// Empty unless the master is behind.
@@ -142,6 +145,7 @@ impl Link {
                 session: None,
                 last_fault: None,
                 commands: Vec::new(),
+                receipts: Vec::new(),
                 first_since_dial: None,
                 parked: ParkedCommands::default(),
                 sender: None,
@@ -161,6 +165,7 @@ impl Link {
         let mut queue = lock(&self.queue);
         if let Some(&cause) = queue.session.as_ref().and_then(|open| open.ended.get()) {
             queue.session = None;
+            queue.receipts.clear();
             queue.last_fault = Some(Fault::unreachable(cause.to_string()).into());
             queue.liveness.oldest_unanswered = None;
             self.handle(&mut queue, Event::Lost(cause));

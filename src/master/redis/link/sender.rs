@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::master::redis::link::Link;
 use crate::master::redis::session::{QueuedCommand, Session};
+use crate::runtime::receipt::Receipt;
 
 /// The most commands in a pipeline. The size is limited because no reply is delivered until the
 /// last has arrived. A server executes this many in a third of a millisecond.
@@ -44,7 +45,7 @@ pub(crate) async fn run(link: Arc<Link>, session: Arc<Session>) {
         has_yielded = false;
         let oldest = pipelines.pending.iter().find_map(|(_, began)| *began);
         let progress = (reply_time.take(), oldest);
-        let queued = link.take_queued(
+        let (queued, receipts) = link.take_queued(
             &session,
             progress,
             context.waker(),
@@ -54,6 +55,7 @@ pub(crate) async fn run(link: Arc<Link>, session: Arc<Session>) {
             is_busy = commands.len() + link.backlog.len() > 2;
             pipelines.start(commands.len(), session.send_first(commands), context);
         }
+        Receipt::drop_after_woken_tasks(receipts);
         Poll::<()>::Pending
     });
     // Tokio's cooperative budget could otherwise defer a command, and let later ones overtake it.

@@ -1,0 +1,80 @@
+//! Lets a call wait until the releases that it has sent are written to their sockets. The server
+//! then executes them even if the process exits at once.
+
+use std::cell::OnceCell;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+
+use tokio::sync::watch;
+use tokio::task::yield_now;
+use tokio::time::timeout;
+
+use crate::settings::timing::STUCK_THREAD;
+
+tokio::task_local! {
+    static OF_CALL: Option<Receipts>;
+}
+
+/// All receipts of one call.
+#[derive(Default)]
+pub(crate) struct Receipts(OnceCell<watch::Sender<()>>);
+
+impl Receipts {
+    /// Runs a call, and returns the receipts that were issued meanwhile.
+    pub(crate) async fn collect<F: Future>(call: Pin<&mut F>) -> (F::Output, Self) {
+        let mut call = pin!(OF_CALL.scope(Some(Self::default()), call));
+        let output = call.as_mut().await;
+        (output, call.take_value().flatten().unwrap_or_default())
+    }
+
+    /// The commands that `send` queues are not worth waiting for.
+    pub(crate) fn waive<T>(send: impl FnOnce() -> T) -> T {
+        match OF_CALL.try_with(|_| ()) {
+            Ok(()) => OF_CALL.sync_scope(None, send),
+            Err(_) => send(),
+        }
+    }
+
+    /// Waits for the connections' tasks, and never for a server.
+    pub(crate) async fn written(self) {
+        if let Some(receipts) = self.0.into_inner() {
+            let _ = Box::pin(timeout(STUCK_THREAD, receipts.closed())).await;
+        }
+    }
+}
+
+/// Travels with a queued command. It is dropped once that is written, or can't be.
+pub(crate) struct Receipt {
+    _counted: watch::Receiver<()>,
+}
+
+impl Receipt {
+    /// `None` unless the current call collects receipts.
+    pub(crate) fn issue() -> Option<Self> {
+        let subscribe = |receipts: &Receipts| receipts.0.get_or_init(Default::default).subscribe();
+        let counted = OF_CALL.try_with(|receipts| receipts.as_ref().map(subscribe));
+        Some(Self {
+            _counted: counted.ok()??,
+        })
+    }
+
+    /// Drops the receipts once this thread has run the tasks that it has just woken.
+    ///
+    /// The redis crate writes from a task of its own, and does not say when. But tokio runs a woken
+    /// task on the waking thread, and before it calls the waker of `yield_now`.
+    pub(crate) fn drop_after_woken_tasks(receipts: Vec<Self>) {
+        struct Deferred(Vec<Receipt>);
+
+        impl Wake for Deferred {
+            fn wake(self: Arc<Self>) {
+                drop(Arc::into_inner(self).map(|deferred| deferred.0));
+            }
+        }
+
+        if !receipts.is_empty() {
+            let waker = Waker::from(Arc::new(Deferred(receipts)));
+            let _ = pin!(yield_now()).poll(&mut Context::from_waker(&waker));
+        }
+    }
+}
