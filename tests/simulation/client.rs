@@ -50,6 +50,9 @@ pub(crate) fn builder(world: &World, client: usize) -> Builder {
     if let Some(timeout) = setting.master_timeout {
         builder = builder.master_timeout(timeout);
     }
+    if !setting.min_validity.is_zero() {
+        builder = builder.min_validity(setting.min_validity);
+    }
     match setting.planted {
         Planted::NoQuarantine => builder.restart_quarantine(false),
         Planted::NoDrift => builder.drift_factor(0.0).drift_floor(Duration::ZERO),

@@ -110,6 +110,7 @@ impl Relied {
             since: now(),
             until: now() + handle.remaining(),
         };
+        check_min_validity(world, &lease);
         if wish.kind == Kind::Fenced {
             check_fence(
                 world,
@@ -196,6 +197,18 @@ pub(crate) fn look(world: &World, client: usize) {
                 holding::extended(world, before);
             }
         }
+    }
+}
+
+/// S2: a holder or a job starts with more than `min_validity`.
+fn check_min_validity(world: &World, lease: &Lease) {
+    let (left, least) = (lease.until - lease.since, world.setting.min_validity);
+    if least.is_zero() {
+        return;
+    }
+    world.saw("a lock had its minimum validity");
+    if left <= least {
+        world.breaks(format!("S2: {} began with only {left:?}", lease.key));
     }
 }
 

@@ -216,7 +216,8 @@ impl View<'_> {
             + span.round_trips(trips, exempt)
             + extra
             + exempt.allow(Exemption::Rounding, ROUNDING);
-        needed <= self.timeout() && !exempt.excuse(Exemption::HalfTtl, needed > self.ttl / 2)
+        let usable = self.ttl.saturating_sub(self.world.setting.min_validity);
+        needed <= self.timeout() && !exempt.excuse(Exemption::HalfTtl, needed > usable / 2)
     }
 
     /// For how long, within one timeout, this master does not stall but another of the quorum does.

@@ -37,7 +37,7 @@ pub(crate) fn run(seed: u64, planted: Planted, logs: bool) -> Outcome {
         world = World::new(Setting::of_failover(seed, planted), logs);
         result = failover::run(&world);
     } else {
-        world = World::new(Setting::of(seed, planted), logs);
+        world = World::new(Setting::of(seed, planted).with_some_min_validity(), logs);
         result = Run::new(&world).until_over();
     }
     let broken = result.err();

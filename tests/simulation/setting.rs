@@ -37,6 +37,7 @@ pub(crate) struct Setting {
     pub(crate) latency: (Duration, Duration),
     pub(crate) master_timeout: Option<Duration>,
     pub(crate) connect_timeout: Duration,
+    pub(crate) min_validity: Duration,
     /// For how long there are faults.
     pub(crate) chaos: Duration,
     pub(crate) faults: Vec<Kind>,
@@ -164,6 +165,7 @@ impl Setting {
             latency: (ms(fastest), ms(slowest)),
             master_timeout,
             connect_timeout,
+            min_validity: Duration::ZERO,
             chaos: ms(2000) + dice.up_to(ms(3000)) + scale * 3 / 2,
             faults,
             peace: ms(*dice.pick(&[150, 500, 1500])).max(scale / 5),
@@ -180,6 +182,19 @@ impl Setting {
                 .collect(),
             group: None,
         }
+    }
+
+    /// Gives the clients of one seed in five a `min_validity`, if that leaves more than a round's
+    /// timeout. The larger one is above what an auto-extended lease falls to.
+    pub(crate) fn with_some_min_validity(mut self) -> Self {
+        let shortest = self.ttls[self.ttls.len() - 1];
+        let needed = self.timeout(self.longest_ttl()) + 4 * self.latency.1 + shortest / 50;
+        let mut shares = [85, 45].into_iter().map(|percent| shortest * percent / 100);
+        if self.planted == Planted::Nothing && Rng::of(self.seed ^ 0x0076_616c_6964).chance(20) {
+            let fitting = shares.find(|least| *least + needed < shortest);
+            self.min_validity = fitting.unwrap_or_default();
+        }
+        self
     }
 
     /// One master that fails over, and clients with default settings.

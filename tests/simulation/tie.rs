@@ -238,7 +238,7 @@ impl Tie {
         let has_rounds = self.rounds() > 1;
         let is_unfinished = attempts.iter().any(|attempt| attempt.ended.is_none());
         // The wait for a silent master is charged to the lease.
-        let is_short = (is_tie || has_rounds) && timeout > ttl / 3;
+        let is_short = (is_tie || has_rounds) && timeout > (ttl - world.setting.min_validity) / 3;
         if exempt.excuse(Exemption::RequestEnded, is_unfinished)
             || exempt.excuse(Exemption::ShortTtl, is_short)
         {

@@ -35,8 +35,8 @@ impl Worker {
         self.world.event(Event::Release, self.client);
         let ttl = match self.dice.below(4) {
             // It may outlast `max_ttl` and the quarantine.
-            0 => ms(2000),
-            _ => wish.ttl.min(ms(500)),
+            0 => ms(2000) + self.world.setting.min_validity,
+            _ => wish.ttl.min(ms(500) + self.world.setting.min_validity),
         };
         let began = now();
         let lease = guard.lease();
