@@ -28,6 +28,7 @@ test-long: ## Run the long tests on an idle machine, three at a time; THREADS=1 
 	scripts/build-released
 	@scripts/need redis-server haproxy jq busybox
 	scripts/install-server valkey-server=9.1
+	scripts/install-server kvrocks=2.14
 	cargo test --locked --no-fail-fast -- long_ --ignored --show-output --test-threads=$(or $(THREADS),3)
 
 build-hosts: ## Build the host applications against the packaged crate; LATEST=1 resolves their dependencies anew
@@ -37,8 +38,9 @@ test-hosts: build-hosts ## Build the host applications, and run them on local ma
 	@scripts/need redis-server openssl
 	$(if $(filter metrics,$(or $(HOSTS),metrics)),scripts/install-prometheus)
 	cargo build --locked --examples
-	scripts/test-matching --test examples -- --ignored --skip=::timed:: $(or $(HOSTS:%=hosts::%),hosts::)
+	$(if $(filter-out telemetry,$(or $(HOSTS),all)),scripts/test-matching --test examples -- --ignored --skip=::timed:: $(or $(HOSTS:%=hosts::%),hosts::))
 	$(if $(filter pool,$(or $(HOSTS),pool)),scripts/test-matching --test examples -- --ignored hosts::pool::timed::)
+	$(if $(filter telemetry,$(or $(HOSTS),telemetry)),scripts/test-matching --test examples -- --ignored --test-threads=1 hosts::telemetry::)
 
 check-install: ## Install the last commit from a git URL and from its packages, and take locks; QUICK=1 for debug builds
 	QUICK=$(QUICK) scripts/check-install
@@ -81,8 +83,9 @@ test-compose: ## Run the tests on masters in containers, with network faults
 test-servers: ## Run the tests on other servers too: Redis 6.2, 7.4, 8.8 and Valkey 9.1
 	scripts/test-servers
 
-test-valkey: ## Run the tests that depend on the server's version on Valkey 9.1
+test-valkey: ## Run the tests that depend on the server's version on Valkey 9.1, and those of hardened servers on Redis 8.8
 	SERVERS=valkey-server=9.1 scripts/test-servers
+	SERVERS=redis-server=8.8 scripts/test-servers hardened::
 
 lint: ## Check the format, and run clippy on everything
 	@scripts/need cc libssl

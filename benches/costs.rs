@@ -10,6 +10,8 @@ use futures::StreamExt;
 use futures::future::join_all;
 use redquorum::{HoldError, Outcome, Redlock, Wait};
 use redquorum_benches::Counts::Less;
+use redquorum_benches::support::program::Program;
+use redquorum_benches::support::sentinels::Group;
 use redquorum_benches::support::server::Server;
 use redquorum_benches::support::{client, inspect};
 use redquorum_benches::{Reading, Subject, program, take_turns};
@@ -73,22 +75,35 @@ async fn all_standing(window: Duration) -> Vec<Reading> {
         ("three candidates", Role::Candidate, 3),
         ("observer", Role::Observer, 1),
     ];
-    let cases = cases.map(|(name, role, processes)| standing(name, role, processes, window));
-    join_all(cases).await.concat()
+    let alone = cases.map(async |(name, role, processes)| {
+        standing(name, &Server::start().await, role, processes, window).await
+    });
+    let replicated = cases[..3].iter().map(async |&(name, role, processes)| {
+        let group = Group::without_sentinels(&Program::redis(), 1, &[]).await;
+        let name = format!("{name}, with a replica");
+        standing(&name, &group.servers[0], role, processes, window).await
+    });
+    let (alone, replicated) = tokio::join!(join_all(alone), join_all(replicated));
+    alone.into_iter().chain(replicated).flatten().collect()
 }
 
 /// Each process is a `Redlock` of its own.
-async fn standing(name: &str, role: Role, processes: usize, window: Duration) -> Vec<Reading> {
-    let server = Server::start().await;
+async fn standing(
+    name: &str,
+    server: &Server,
+    role: Role,
+    processes: usize,
+    window: Duration,
+) -> Vec<Reading> {
     let mut tasks = JoinSet::new();
     for _ in 0..processes {
-        tasks.spawn(role.play(connect(&server).await));
+        tasks.spawn(role.play(connect(server).await));
     }
     sleep(WARM_UP).await;
     // One connection asks the question.
-    let connections = info(&server, "clients", "connected_clients").await - 1.0;
+    let connections = info(server, "clients", "connected_clients").await - 1.0;
     let minutes = window.as_secs_f64() / 60.0;
-    let mut readings = count_commands(&server, name, minutes, sleep(window)).await;
+    let mut readings = count_commands(server, name, minutes, sleep(window)).await;
     assert!(tasks.try_join_next().is_none(), "{name}: a process ended");
     readings.push(Reading::new(
         format!("{name}: open"),

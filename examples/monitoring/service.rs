@@ -26,9 +26,11 @@ fn set_up(masters: &str, owner: &str, address: SocketAddr) -> Result<Redlock, Bo
     tracing_subscriber::fmt::init();
 
     // Without buckets, the exporter makes summaries, which can't be added up across instances.
-    // These show any time from 1 ms to an hour to within a third.
-    let seconds = std::iter::successors(Some(0.001), |bound| Some(bound * 1.33));
-    let seconds: Vec<f64> = seconds.take(54).collect();
+    // Each further bucket adds 15 series.
+    let seconds = [
+        0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 100.0,
+        300.0, 1000.0, 3600.0,
+    ];
     PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Prefix("redquorum_".into()), &seconds)?
         .with_http_listener(address)

@@ -7,6 +7,7 @@ const ACTIX: &str = include_str!("../../examples/checkout/actix.rs");
 const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
+const TELEMETRY: &str = include_str!("../hosts/telemetry/src/exit.rs");
 const TEXTBOOK: &str = include_str!("../../examples/textbook.rs");
 
 /// The samples of the page that rustdoc does not run are whole items of these examples, in this
@@ -29,7 +30,10 @@ fn it_shows_the_code_of_the_examples() {
     assert_shows(include_str!("../../README.md"), &[BASIC]);
     let recipes = [CHECKOUT, CHECKOUT, CHECKOUT, ACTIX, JOB, LEADER, LEADER];
     assert_shows(include_str!("../../docs/jobs.md"), &recipes);
-    assert_shows(include_str!("../../docs/monitoring.md"), &[MONITORED]);
+    assert_shows(
+        include_str!("../../docs/monitoring.md"),
+        &[MONITORED, TELEMETRY],
+    );
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod checkout;
 mod pool;
 
 mod metrics;
+mod telemetry;
 mod tls;
 
 use std::path::Path;

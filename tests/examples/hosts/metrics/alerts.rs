@@ -67,9 +67,13 @@ struct Instance {
 
 impl Instance {
     async fn start(fleet: &Fleet, settings: Settings) -> Self {
+        Self::start_as("monitored", fleet, settings).await
+    }
+
+    async fn start_as(program: &str, fleet: &Fleet, settings: Settings) -> Self {
         let port = Port::reserve();
         let log = Log::new();
-        let mut command = host("monitored");
+        let mut command = host(program);
         command.env("REDQUORUM_MASTERS", fleet.urls().join(","));
         command.env("METRICS_ADDRESS", address(&port));
         command.env("OWNER", "web-1").envs(settings.iter().copied());
@@ -206,12 +210,36 @@ async fn each_incident_raises_its_alerts_and_no_others() {
 
     assert_each_rule_fires_with_advice(&prometheus);
     assert_each_panel_has_data(&prometheus);
-    assert_buckets_show_times_within_a_third(&prometheus);
+    assert_buckets_are_enough_and_few(&prometheus);
     assert_outages_end(&prometheus, &mut jobs).await;
 }
 
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn the_manuals_recipes_raise_an_alert_only_if_work_outlasts_its_lock() {
+    let fleets = [Fleet::start(1).await, Fleet::start(1).await];
+    let (healthy, late) = tokio::join!(
+        Instance::start_as("recipes", &fleets[0], &[]),
+        Instance::start_as("recipes", &fleets[1], &[("OVERRUN", "1")]),
+    );
+    let targets = [
+        ("healthy", address(&healthy.port)),
+        ("late", address(&late.port)),
+    ];
+    let prometheus = Prometheus::start(Port::reserve(), RULES, &targets).await;
+    wait_for("a lock could count as stuck", async || {
+        healthy.log.count("over a minute") > 0
+    })
+    .await;
+    assert_eq!(prometheus.query("up == 1").len(), 2);
+    assert_eq!(
+        Vec::from_iter(fired(&prometheus)),
+        ["late: RedquorumLockLost"]
+    );
+}
+
 /// A quantile may be anywhere in the bucket of the true time.
-fn assert_buckets_show_times_within_a_third(prometheus: &Prometheus) {
+fn assert_buckets_are_enough_and_few(prometheus: &Prometheus) {
     let buckets = prometheus.query(r#"count by (le) (redquorum_wait_seconds_bucket{le!="+Inf"})"#);
     let bounds = buckets
         .iter()
@@ -223,9 +251,12 @@ fn assert_buckets_show_times_within_a_third(prometheus: &Prometheus) {
         "{bounds:?}"
     );
     assert!(
-        bounds.windows(2).all(|pair| pair[1] / pair[0] <= 4.0 / 3.0),
+        bounds.windows(2).all(|pair| pair[1] / pair[0] < 4.0),
         "{bounds:?}"
     );
+    let per_process = prometheus.query(r#"max(count by (instance) ({__name__=~"redquorum_.*"}))"#);
+    let series: u32 = text(&per_process[0]["value"][1]).parse().unwrap();
+    assert!(series < 400, "{series} series");
 }
 
 async fn assert_outages_end(prometheus: &Prometheus, jobs: &mut BTreeMap<&str, Job>) {

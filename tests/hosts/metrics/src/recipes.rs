@@ -1,0 +1,55 @@
+//! A monitored service that follows the manual's recipes for a lease and for locks by name. With
+//! `OVERRUN`, it releases a lock only after the lock has expired.
+
+#[allow(dead_code, reason = "the service uses only some of the recipes")]
+#[path = "../../../../docs/samples/ports/mod.rs"]
+mod ports;
+
+use std::env;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use metrics_exporter_prometheus::PrometheusBuilder;
+use tokio::time::sleep;
+
+use ports::by_name::{Locks, NamedLocks};
+use ports::{lease, unstoppable};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let address: SocketAddr = env::var("METRICS_ADDRESS")?.parse()?;
+    PrometheusBuilder::new()
+        .with_http_listener(address)
+        .install()?;
+    let builder = unstoppable::builder().masters([env::var("REDQUORUM_MASTERS")?]);
+    let redlock = builder.clone().connect().await?;
+    let locks = NamedLocks::connect(builder).await?;
+
+    let _lease = lease::acquire_lease(&redlock, "lease").await?;
+    ensure!(locks.acquire("renewed", 30 * SECOND).await?);
+    ensure!(locks.acquire("left for long", 900 * SECOND).await?);
+    ensure!(locks.acquire("overrun", 2 * SECOND).await?);
+    println!("updating the stock");
+    for number in 0.. {
+        sleep(3 * SECOND).await;
+        ensure!(locks.renew("renewed", 30 * SECOND).await?);
+        // The library monitors only the longer of these.
+        for ttl in [2, 12] {
+            ensure!(
+                locks
+                    .acquire(&format!("left {number} {ttl}"), ttl * SECOND)
+                    .await?
+            );
+        }
+        if env::var_os("OVERRUN").is_some() {
+            locks.release("overrun").await?;
+        }
+        if number == 25 {
+            println!("well over a minute has passed");
+        }
+    }
+    Ok(())
+}
