@@ -303,6 +303,8 @@ impl World {
             }
             // The probe of a health check.
             [b"SET", _, _, b"XX"] => {}
+            // A question about permissions.
+            [b"EVAL", script, ..] if script.starts_with(b"local errors") => {}
             [b"SET", key, token, ..] => {
                 self.observe_take(master, client, packet, key, token, reply);
                 return Kind::Take;

@@ -110,6 +110,7 @@ impl Server {
                     "ERR wrong number of arguments for '{name}' command"
                 ))
             }
+            ("CONFIG", _) => Reply::error("ERR This Redis command is not allowed from scripts"),
             _ => Reply::error(format!("ERR unknown command '{}'", text(name))),
         }
     }
