@@ -109,7 +109,7 @@ impl<'a> Joiner<'a> {
         if plan.renews_tracking {
             self.tracking_master = None;
         }
-        if plan.tracked_permit.is_some() && self.tracking_master.is_none() {
+        if plan.tracked_permit.is_some() && self.tracking_master.is_none() && !plan.is_poll {
             self.pace_tracking().await;
         }
         let _slot = masters.local_queues.join_throttle.acquire_slot().await;

@@ -76,6 +76,8 @@ pub(super) struct JoinPlan {
     /// Ask for tracking again. Redis reports only the first change after each read of a key, and
     /// that report may have been sent already.
     pub(super) renews_tracking: bool,
+    /// The join follows a backoff, so the rate limit for wake-ups does not apply.
+    pub(super) is_poll: bool,
 }
 
 /// The outcome of a `Step`, from which the next step is chosen.
@@ -149,6 +151,8 @@ pub(super) struct WaiterState {
     /// The next join must ask the master again to report changes of the key. Redis reports only the
     /// first change after each read of a key, and that report may have been sent already.
     renews_tracking: bool,
+    /// The next join follows a backoff that no wake-up has ended.
+    is_poll: bool,
     /// How often the request has polled behind a holder that notifies nobody.
     polls: u32,
     /// The request backed off before its last attempt, instead of queueing on a master.
@@ -215,6 +219,7 @@ impl WaiterState {
             // ask for another.
             StepResult::Woken => {
                 self.renews_tracking = true;
+                self.is_poll = false;
                 Step::AwaitTurn
             }
             StepResult::Turn(turn @ (Turn::AlreadyHead | Turn::MustJoin)) => {
@@ -347,6 +352,7 @@ impl WaiterState {
                     }
                 }
                 self.renews_tracking |= tracks;
+                self.is_poll = true;
                 self.polls = self.polls.saturating_add(1);
                 Step::SleepUntilPoll {
                     longest: sleep,
@@ -395,6 +401,7 @@ impl WaiterState {
             unresponsive_score: silent.map(|(score, _)| score),
             tracked_permit: self.tracked_permit,
             renews_tracking: mem::take(&mut self.renews_tracking),
+            is_poll: mem::take(&mut self.is_poll),
         })
     }
 

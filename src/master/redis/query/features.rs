@@ -1,5 +1,6 @@
 //! Finds the features that fail on a server which grants plain locks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ::redis::Value;
@@ -16,7 +17,9 @@ use crate::master::redis::wire::server_error::ServerError;
 pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
     let (calls, keys) = if session.capabilities.runs_scripts() {
         let prefix = &session.master_info.eligibility.key_prefix;
-        let needed = [FENCED_LOCKS, READ_LOCKS, LISTING].concat();
+        let needed = Vec::from_iter(BTreeSet::from_iter(
+            [FENCED_LOCKS, READ_LOCKS, LISTING].concat(),
+        ));
         let calls = refusals(&session.connection, prefix, &needed);
         tokio::join!(calls, missing_key_rule(session))
     } else {
