@@ -103,6 +103,7 @@ use setting::{Planted, Setting};
 const WANTED: &[&str] = &[
     "a client was paused",
     "a leader was elected",
+    "a lock had its minimum validity",
     "a loss named its faults",
     "a run was skipped",
     "a shutdown was confirmed",

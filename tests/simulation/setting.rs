@@ -321,7 +321,8 @@ impl Setting {
         let contended = Duration::from_secs(2);
         let was_promoted = memory_was_lost && self.faults.contains(&Kind::Promote);
         let overlap = ENDPOINT_OVERLAP * u32::from(was_promoted);
-        reconnected + contended + overlap + self.remains(memory_was_lost)
+        // A ticket's TTL must exceed `min_validity`, so tickets stay that much longer.
+        reconnected + contended + overlap + self.remains(memory_was_lost) + self.min_validity
     }
 
     /// How long a key may stay that nobody holds.
