@@ -174,6 +174,8 @@ async fn may_succeed_after_split(
     };
     let mut seen_in_every_read: Option<BTreeSet<u64>> = None;
     loop {
+        // Such a master is not read, even if it answers again during the read.
+        let skips_a_master = has_briefly_silent_master(masters, limit);
         let reachable = masters.reachable();
         let mut reading = Reading::new(masters, reachable, query);
         // Limit this read to a usual reply time, so that a silent master leaves time for another
@@ -194,6 +196,7 @@ async fn may_succeed_after_split(
         if rivals.is_empty() || is_free {
             return true;
         } else if began.elapsed() >= LONGEST_TIE + 2 * took
+            && !skips_a_master
             && !has_briefly_silent_master(masters, limit)
         {
             return false;
