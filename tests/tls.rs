@@ -6,6 +6,7 @@
 #[path = "../docs/samples/tls.rs"]
 mod sample;
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -16,9 +17,9 @@ use support::authority::Authority;
 use support::client;
 use support::fleet::Fleet;
 use support::port::free_port;
-use support::process;
+use support::process::{self, Process};
 use support::server::Server;
-use support::wait::{LIMIT, LONG_TTL, finished};
+use support::wait::{LIMIT, LONG_TTL, eventually, finished};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -478,4 +479,29 @@ async fn p1_a_provider_that_blocks_for_one_master_is_still_asked_for_the_others(
     .await;
     fleet[0].restart().await;
     client::until_voting(&redlock, 2).await;
+}
+
+/// Once a client has exited, the server executes only its first two writes.
+#[tokio::test(flavor = "multi_thread")]
+async fn s06_a_stalled_server_finds_the_release_right_behind_the_request() {
+    const TEST: &str = "s06_a_stalled_server_finds_the_release_right_behind_the_request";
+    if let Some((url, ca_file)) = process::argument::<(String, PathBuf)>() {
+        let builder = support::builder().masters([url]).tls_ca_file(ca_file);
+        let redlock = client::connect(builder.ttl(LONG_TTL)).await;
+        process::answer(&());
+        process::requests::<()>().next();
+        redlock.lock("a").try_once().await.unwrap_err();
+        std::process::exit(0);
+    }
+    let mut server = Server::start().await;
+    let authority = Authority::new();
+    let url = authority.serve(&server, "here", &NO_CLIENTS).await;
+    let mut child = Process::test(TEST, &(url, authority.certificate("authority")));
+    child.answer::<()>().await;
+    server.stop();
+    child.tell(&()).await;
+    assert!(child.wait().await.success());
+    server.cont();
+    eventually("it has left", async || server.client_ids().await.is_empty()).await;
+    assert_eq!(server.get("a").await, None);
 }

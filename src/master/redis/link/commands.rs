@@ -127,7 +127,10 @@ impl Link {
             }
             self.handle(&mut queue, Event::Replied);
         }
-        queue.liveness.oldest_unanswered = in_flight;
+        let before = mem::replace(&mut queue.liveness.oldest_unanswered, in_flight);
+        if queue.liveness.is_silent() && before != in_flight {
+            self.state_changed.notify_waiters();
+        }
         match &mut queue.sender {
             Some(before) => before.clone_from(sender),
             none => *none = Some(sender.clone()),

@@ -150,6 +150,11 @@ impl Liveness {
         matches!(self.state, State::Silent | State::Verifying)
     }
 
+    /// Whether the connection is silent, and has not even replied slowly since.
+    pub(super) fn has_stopped_replying(&self) -> bool {
+        self.is_silent() && self.replied_at < self.silent_since
+    }
+
     /// Records that a command was queued. `now` is called only if no other command is unanswered.
     pub(super) fn record_command(&mut self, now: impl Fn() -> Instant) {
         self.used_at = *self.oldest_unanswered.get_or_insert_with(now);

@@ -64,7 +64,8 @@ pub(crate) struct Link {
     /// 5 % of the throughput with 512 tasks.
     reply_timeout: AtomicU64,
     latest_probe: LatestProbe,
-    /// Notified when the state or the timeout of the liveness changes.
+    /// Notified when the state or the timeout of the liveness changes, or a silent connection's
+    /// oldest unanswered command.
     state_changed: Notify,
     /// The last connection that was ready for commands.
     last_connection: Mutex<Option<ConnectionId>>,

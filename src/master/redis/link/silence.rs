@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::redis::RedisResult;
+use tokio::time::Instant;
 
 use super::liveness::{Ask, Event, Liveness, State};
 use super::{Link, address};
@@ -16,7 +17,7 @@ use crate::master::redis::wire::{probe, refusal};
 use crate::runtime::log::{log, text};
 use crate::settings::timing::{REDIAL_SILENT_AFTER, reply_timeout};
 
-/// Sends `PING` whenever the connection becomes silent. Returns only if the connection breaks.
+/// Waits for replies whenever the connection becomes silent. Returns only if the connection breaks.
 pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
     loop {
         link.until(Liveness::is_silent).await;
@@ -46,8 +47,19 @@ pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
 }
 
 /// Sends `PING` until one is answered in time, and returns how long that one took.
+///
+/// An unanswered command takes the place of the first `PING`, so that its release comes right behind
+/// it. Once a client has exited, a TLS server executes only the first two writes that it finds.
 async fn measure_round_trip(link: &Link, session: &Session) -> RedisResult<Duration> {
-    let mut took = ping(&session.connection).await?;
+    let began = Instant::now();
+    let is_answered =
+        |liveness: &Liveness| liveness.oldest_unanswered.is_none_or(|sent| sent > began);
+    let mut took = if is_answered(&link.queue().liveness) {
+        ping(&session.connection).await?
+    } else {
+        link.until(is_answered).await;
+        Duration::MAX
+    };
     // If the first answer is slow, it may only show how long the server was stalled.
     let mut limit = reply_timeout(link.queue().liveness.round_trip);
     while took > limit {

@@ -52,6 +52,7 @@ async fn check_server(link: &Link, session: &Session) -> Cause {
         if session.status.disqualified.is_some() {
             return Cause::NotMaster;
         }
+        until_responsive(link).await;
         let checking = link
             .master_info
             .is_unchanged(&session.connection, &session.status);
@@ -80,6 +81,12 @@ async fn check_server(link: &Link, session: &Session) -> Cause {
     }
 }
 
+/// Keeps a check from getting between an unanswered request and its release; see `silence.rs`.
+async fn until_responsive(link: &Link) {
+    link.until(|liveness| !liveness.has_stopped_replying())
+        .await;
+}
+
 /// Sends a write that only the master accepts, and returns whether the server has the replicas that
 /// it needs. The error says why the connection must be replaced.
 async fn probe_ownership(link: &Link, session: &Session) -> Result<bool, Cause> {
@@ -90,6 +97,7 @@ async fn probe_ownership(link: &Link, session: &Session) -> Result<bool, Cause> 
         // makes even a client that only extends locks check whether the address has moved.
         None => probe::write(prefix, 0),
     };
+    until_responsive(link).await;
     let answer = link.await_reply(session.connection.ask(probe)).await;
     let Err(error) = answer else { return Ok(true) };
     let refusal = ServerError::of(&error).ok_or(Cause::Broken)?;
