@@ -290,3 +290,24 @@ async fn a_server_that_an_expiry_would_break_has_a_warning_until_its_advice_is_f
     server.run("CONFIG SET lazyfree-lazy-expire yes").await;
     assert_eq!(redlock.masters().await.warnings(), [""; 0]);
 }
+
+#[tokio::test]
+async fn without_scripts_and_del_a_release_is_stored_so_that_the_server_can_restart() {
+    let settings = [DURABLE, &EXPIRES_BY_UNLINK, &without("DEL EVAL EVALSHA")].concat();
+    let mut server = Server::start_with(&settings).await;
+    let builder = support::builder().masters([server.url()]).ttl(LONG_TTL);
+    let connected = patient(builder).connect().await;
+    if server.release_command().await == "EVALSHA" {
+        return assert!(connected.unwrap_err().is_permanent());
+    }
+    let redlock = connected.unwrap();
+    for _ in 0..2 {
+        let lock = redlock.lock("a").await.unwrap();
+        assert_eq!(lock.release().await.unwrap().removed, 1);
+    }
+    let lock = redlock.lock("a").await.unwrap();
+    server.run("SET a other").await;
+    lock.release().await.unwrap_err();
+    server.restart().await;
+    assert_eq!(server.ask::<String>("GET a").await, "other");
+}

@@ -7,7 +7,7 @@ use crate::support;
 use crate::support::client::{cold, connect, patient, until_all_vote};
 use crate::support::imitation::Imitation;
 use crate::support::kind::Kind;
-use crate::support::server::{DURABLE, Server};
+use crate::support::server::Server;
 use crate::support::wait::{LONG_TTL, finished};
 
 /// A server with a user who may do this.
@@ -136,21 +136,4 @@ async fn no_permission_is_advised_for_scripts_that_were_renamed() {
         states.contains("renaming") && !states.contains("+eval"),
         "{states}"
     );
-}
-
-#[tokio::test]
-#[ignore = "needs Valkey 9: scripts/test-servers"]
-async fn without_scripts_and_del_a_release_is_stored_so_that_the_server_can_restart() {
-    let renames = ["DEL", "EVAL", "EVALSHA"].map(|command| ["--rename-command", command, ""]);
-    let mut server = Server::start_with(&[DURABLE, &renames.concat()].concat()).await;
-    let redlock = connect(patient(support::builder().masters([server.url()]))).await;
-    for _ in 0..2 {
-        let lock = redlock.lock("a").try_once().await.unwrap();
-        assert_eq!(lock.release().await.unwrap().removed, 1);
-    }
-    let lock = redlock.lock("a").try_once().await.unwrap();
-    server.run("SET a other").await;
-    lock.release().await.unwrap_err();
-    server.restart().await;
-    assert_eq!(server.ask::<String>("GET a").await, "other");
 }

@@ -22,8 +22,8 @@ pub(crate) enum NativeCompare {
     DelIfEq,
     /// `DELEX … IFEQ` (Redis 8.4).
     DelEx,
-    /// `SET … IFEQ` with an expiry in the past. The other two are stored and replicated as `DEL`,
-    /// which a server can't load if it has renamed `DEL`.
+    /// `SET … IFEQ` with a TTL of 1 ms. A server that has renamed `DEL` can't load the other two,
+    /// which are stored and replicated as `DEL`. Redis stores an expiry in the past that way too.
     Expire,
 }
 
@@ -62,9 +62,7 @@ impl NativeCompare {
         match self {
             Self::DelEx => cmd("DELEX").arg(key).arg("IFEQ").arg(token).take(),
             Self::DelIfEq => cmd("DELIFEQ").arg(key).arg(token).take(),
-            Self::Expire => cmd("SET")
-                .arg((key, token, "IFEQ", token, "PXAT", 1))
-                .take(),
+            Self::Expire => cmd("SET").arg((key, token, "IFEQ", token, "PX", 1)).take(),
         }
     }
 
