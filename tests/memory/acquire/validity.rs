@@ -126,6 +126,25 @@ async fn s02_a_job_starts_with_the_smallest_validity_whenever_masters_hang() {
     }
 }
 
+/// Another request may already have skipped the job, so a refusal would leave it undone.
+#[tokio::test(start_paused = true)]
+async fn a_late_timer_does_not_refuse_a_job_whose_commit_is_unconfirmed() {
+    let masters = masters::<1>();
+    delay(&masters, &[1]);
+    let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
+    let request = tokio::spawn(Kind::Once.call(&redlock, KEY).acquire(Wait::No));
+    // The lock, the read and the pending marker have been answered.
+    sleep(ms(6)).await;
+    tokio::task::yield_now().await;
+    masters[0].stall();
+    while !request.is_finished() {
+        tokio::time::advance(ms(100)).await;
+        tokio::task::yield_now().await;
+    }
+    let held = request.await.unwrap().unwrap();
+    assert!(held.lease().remaining() > ms(9_500));
+}
+
 #[tokio::test(start_paused = true)]
 async fn attempts_that_use_up_their_validity_without_votes_count_for_max_outage() {
     for hung in [2, 3] {
