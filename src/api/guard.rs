@@ -393,7 +393,7 @@ impl Guard {
 impl Guard {
     /// Like [`release`](Self::release), but does not wait for the log. Also returns whether the
     /// lock was lost.
-    pub(super) async fn release_on_masters(mut self) -> (Result<Released, ReleaseError>, bool) {
+    pub(crate) async fn release_on_masters(mut self) -> (Result<Released, ReleaseError>, bool) {
         let lease_was_over = !self.is_valid();
         if lease_was_over && self.lease.masters().is_forked() {
             // This is a forked child, where every inherited lease counts as over. The lock belongs

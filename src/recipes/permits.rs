@@ -265,7 +265,7 @@ impl<'a> PermitCollector<'a> {
             .iter()
             .map(|lease| lease.spare_validity() / 2)
             .fold(self.round_timeout(progress), Duration::min);
-        if let Ok(Err(error)) = timeout(limit, turnstile.release()).await {
+        if let Ok((Err(error), _)) = timeout(limit, turnstile.release_on_masters()).await {
             log!(
                 DEBUG,
                 error = text(error),
