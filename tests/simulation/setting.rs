@@ -322,7 +322,9 @@ impl Setting {
         let was_promoted = memory_was_lost && self.faults.contains(&Kind::Promote);
         let overlap = ENDPOINT_OVERLAP * u32::from(was_promoted);
         // A ticket's TTL must exceed `min_validity`, so tickets stay that much longer.
-        reconnected + contended + overlap + self.remains(memory_was_lost) + self.min_validity
+        // Whole seconds, because a wait's milliseconds choose the options of its request.
+        let tickets = Duration::from_secs_f64(self.min_validity.as_secs_f64().ceil());
+        reconnected + contended + overlap + self.remains(memory_was_lost) + tickets
     }
 
     /// How long a key may stay that nobody holds.
