@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use redquorum::{Builder, ExtendError, Guard, Redlock, ReleaseError};
+use tokio::time::Instant;
 
 /// Your own trait.
 pub trait Locks {
@@ -23,8 +24,9 @@ pub trait Locks {
     fn release(&self, name: &str) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// Its mutex makes a release wait for a renewal that is under way.
-type Slot = Arc<tokio::sync::Mutex<Option<Guard>>>;
+/// A guard, and when to forget it. Until then, a renewal or release that comes too late is logged as
+/// a loss. The mutex makes a release wait for a renewal that is under way.
+type Slot = Arc<tokio::sync::Mutex<Option<(Guard, Instant)>>>;
 
 pub struct NamedLocks {
     /// Nobody else has this client, so no `drain` waits for a lock that is never released.
@@ -61,22 +63,26 @@ impl Locks for NamedLocks {
             Err(error) => return Err(error.into()),
         };
         let mut slots = self.slots();
-        // Before the map grows, forget the locks that have expired.
+        // Before the map grows, forget the locks that expired a TTL ago.
         if slots.len() == slots.capacity() {
             slots.retain(|_, slot| match slot.try_lock() {
-                Ok(guard) => guard.as_ref().is_some_and(Guard::is_valid),
+                Ok(held) => held
+                    .as_ref()
+                    .is_some_and(|(_, until)| Instant::now() < *until),
                 Err(_in_use) => true,
             });
         }
-        slots.insert(name.to_owned(), Arc::new(Some(guard).into()));
+        let held = (guard, Instant::now() + 2 * ttl);
+        slots.insert(name.to_owned(), Arc::new(Some(held).into()));
         Ok(true)
     }
 
     async fn renew(&self, name: &str, ttl: Duration) -> Result<bool> {
         let slot = self.slots().get(name).cloned().unwrap_or_default();
-        let Some(guard) = &*slot.lock().await else {
+        let Some((guard, until)) = &mut *slot.lock().await else {
             return Ok(false);
         };
+        *until = (Instant::now() + 2 * ttl).max(*until);
         match guard.extend(ttl).await {
             Ok(_) => Ok(true),
             Err(ExtendError::Lost { .. }) => Ok(false),
@@ -86,7 +92,7 @@ impl Locks for NamedLocks {
 
     async fn release(&self, name: &str) -> Result<()> {
         let slot = self.slots().remove(name).unwrap_or_default();
-        let Some(guard) = slot.lock().await.take() else {
+        let Some((guard, _)) = slot.lock().await.take() else {
             return Ok(());
         };
         match guard.release().await {

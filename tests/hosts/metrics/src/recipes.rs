@@ -31,7 +31,7 @@ async fn main() -> Result<()> {
     let _lease = lease::acquire_lease(&redlock, "lease").await?;
     ensure!(locks.acquire("renewed", 30 * SECOND).await?);
     ensure!(locks.acquire("left for long", 900 * SECOND).await?);
-    ensure!(locks.acquire("overrun", 2 * SECOND).await?);
+    ensure!(locks.acquire("overrun", 5 * SECOND).await?);
     println!("updating the stock");
     for number in 0.. {
         sleep(3 * SECOND).await;
@@ -44,7 +44,7 @@ async fn main() -> Result<()> {
                     .await?
             );
         }
-        if env::var_os("OVERRUN").is_some() {
+        if number == 1 && env::var_os("OVERRUN").is_some() {
             locks.release("overrun").await?;
         }
         if number == 25 {
