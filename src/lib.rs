@@ -85,13 +85,14 @@
 //!
 //! | call | waits for up to | unless |
 //! |---|---|---|
-//! | a request that fails, a release, the end of a section | 100 ms | the log has been behind for 100 ms |
+//! | a request or `detach` that fails, a job that is skipped, a release, the end of a section | 100 ms | the log has been behind for 100 ms |
 //! | a release or section whose lock was lost, [`settled`](Redlock::settled), a shutdown or drain | 1 s | the subscriber or recorder has been stuck for 1 s |
 //! | an `atexit` handler | 1 s | one line has taken 100 ms, because your other threads keep running meanwhile |
 //!
 //! The handler runs when `main` returns or, except on Windows, when the program calls
 //! [`exit`](std::process::exit). Other calls never wait, among them a request that succeeds and
 //! [`Guard::lost`]. So [call `settled`](guide::monitoring#logs) before you flush your own log.
+//! At the level `DEBUG` every lock has lines, so a task that locks in a loop runs at the log's speed.
 //!
 //! ## What your own threads can still do
 //!

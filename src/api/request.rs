@@ -41,7 +41,8 @@ use crate::settings::{Retry, SurviveFailover, Wait};
 /// | `NoThread` | the system has no thread or file descriptor to spare for [`blocking`](crate::blocking); nothing was sent |
 ///
 /// Before an error returns, the releases of the request's keys are written to all open connections.
-/// So the process may exit at once, and even a stalled master removes the key when it resumes.
+/// So the process may exit at once. As a rule even a stalled master then removes the keys when it
+/// resumes; [S6](crate::guide::safety#the-rules) has the exceptions.
 ///
 /// # Cancel safety
 ///
