@@ -321,18 +321,18 @@ impl Setting {
         let contended = Duration::from_secs(2);
         let was_promoted = memory_was_lost && self.faults.contains(&Kind::Promote);
         let overlap = ENDPOINT_OVERLAP * u32::from(was_promoted);
-        // A ticket's TTL must exceed `min_validity`, so tickets stay that much longer.
-        // Whole seconds, because a wait's milliseconds choose the options of its request.
-        let tickets = Duration::from_secs_f64(self.min_validity.as_secs_f64().ceil());
-        reconnected + contended + overlap + self.remains(memory_was_lost) + tickets
+        reconnected + contended + overlap + self.remains(memory_was_lost)
     }
 
     /// How long a key may stay that nobody holds.
     pub(crate) fn remains(&self, memory_was_lost: bool) -> Duration {
+        // A ticket's TTL must exceed `min_validity`, so tickets stay that much longer. Whole seconds,
+        // because a wait's milliseconds choose the options of its request.
+        let tickets = Duration::from_secs_f64(self.min_validity.as_secs_f64().ceil());
         if memory_was_lost || self.no_kill {
-            self.longest_ttl() * 2 + Duration::from_secs(2)
+            tickets + self.longest_ttl() * 2 + Duration::from_secs(2)
         } else {
-            Duration::ZERO
+            tickets
         }
     }
 }
