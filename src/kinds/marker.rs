@@ -193,10 +193,12 @@ impl PendingMarker {
         let mut commit = claim.release();
         // On masters that have not confirmed the commit by the timeout, the commit goes on in the
         // background. The wait leaves the run its `min_validity`, because a refusal after the commit
-        // could make another request skip a job that never ran.
+        // could make another request skip a job that never ran. But prompt masters always get the
+        // time to confirm (S25).
         let spare = job.spare_validity();
         let for_late_timer = LOSS_MARGIN + masters.settings.min_validity.min(spare / 2);
-        let limit = commit_timeout.min(spare.saturating_sub(for_late_timer));
+        let limit = spare.saturating_sub(for_late_timer);
+        let limit = limit.max(masters.short_timeout()).min(commit_timeout);
         let _ = timeout(limit, job.unless_ended(commit.confirm())).await;
         restore_min_validity(job).await?;
         if commit.replies().agreed().is_empty() {
