@@ -55,8 +55,11 @@ impl VoteCounter for ExtensionVotes {
         // Replies no longer matter once another extension has renewed the lease.
         if self.purpose != Purpose::Repair && self.lease.lease() == self.extension.old {
             self.sets.iter_mut().for_each(Replies::read);
-            self.lease
-                .record_extension_replies(replies, self.sets.as_ref());
+            self.lease.record_extension_replies(
+                replies,
+                self.sets.as_ref(),
+                self.extension.terms.window(),
+            );
         }
     }
 

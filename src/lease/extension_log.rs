@@ -92,10 +92,21 @@ impl ExtensionLog {
         (0..replies.masters().all.len()).map(fault_of).collect()
     }
 
-    /// Adds one extension's replies to the log. `faults` is the result of `faults_of` for them.
-    pub(super) fn record(&mut self, replies: &Replies, faults: Vec<Option<Fault>>) {
+    /// Adds one extension's replies to the log. `faults` is the result of `faults_of` for them. A yes
+    /// that took longer than `window` leaves no more than `min_validity`, and so counts as a timeout.
+    pub(super) fn record(
+        &mut self,
+        replies: &Replies,
+        faults: Vec<Option<Fault>>,
+        window: Duration,
+    ) {
         for (master, fault) in faults.into_iter().enumerate() {
-            self.masters[master].record(replies.vote(master), fault, replies);
+            let is_late = replies.arrived(master) >= Some(replies.started().after(window));
+            let vote = match replies.vote(master) {
+                Vote::Yes if is_late => Vote::Absent,
+                vote => vote,
+            };
+            self.masters[master].record(vote, fault, replies);
         }
     }
 

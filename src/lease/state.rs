@@ -295,15 +295,21 @@ impl LeaseState {
     }
 
     /// Adds the replies that an extension has received so far to the extension log. `sets` are the
-    /// replies to the `SET`s that were sent first, to put missing keys back.
-    pub(super) fn record_extension_replies(&self, replies: &Replies, sets: Option<&Replies>) {
+    /// replies to the `SET`s that were sent first, to put missing keys back. `window` is the time that
+    /// the extension may take.
+    pub(super) fn record_extension_replies(
+        &self,
+        replies: &Replies,
+        sets: Option<&Replies>,
+        window: Duration,
+    ) {
         let faults = ExtensionLog::faults_of(replies, sets);
         let mut status = self.status();
         if status.loss.is_none() {
             let deadline = status.lease.deadline();
             let log = &mut status.extension_log;
             log.get_or_insert_with(|| ExtensionLog::new(deadline, faults.len()).into())
-                .record(replies, faults);
+                .record(replies, faults, window);
         }
     }
 

@@ -234,7 +234,10 @@ fn more_seeds_reach_every_wanted_event() {
     let failovers = (failover::FIRST_SEED..).take(24);
     // Only one seed in a hundred drains a leader between two steps.
     let resting_leaders = [227, 241, 396];
-    let campaign = Campaign::on_all_cores((0..150).chain(resting_leaders).chain(failovers));
+    // An extension, and the read of a job's marker, end just at `min_validity`.
+    let little_validity = [5926, 5929];
+    let seeds = (0..150).chain(resting_leaders).chain(little_validity);
+    let campaign = Campaign::on_all_cores(seeds.chain(failovers));
     println!("{}", campaign.summary());
     campaign.assert_sound();
     let missing = campaign.sightings.missing(WANTED);
