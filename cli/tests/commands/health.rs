@@ -65,7 +65,8 @@ async fn without_a_memory_limit_only_status_mentions_the_policy() {
 #[tokio::test]
 async fn run_warns_of_a_master_that_hides_its_identity_or_promotions() {
     let fleet = Fleet::start(1).await;
-    for imitation in [Imitation::DRAGONFLY, Imitation::KVROCKS] {
+    let without_ids = Imitation::without(&["run_id", "master_replid", "master_replid2"]);
+    for imitation in [Imitation::DRAGONFLY, without_ids] {
         let address = imitation.in_front_of(fleet[0].addr()).await;
         let host = Host::new(&[format!("redis://{address}")]);
         let ran = host.run("redquorum run a --shared -- true").await;
