@@ -157,7 +157,10 @@ impl Builder {
     /// `some_of` and `min_hold` need more than one.
     ///
     /// A [`once`](crate::Request::once) job also starts with more than this time. If reading its
-    /// marker has taken too long, the lock is extended first.
+    /// marker has taken too long, the lock is extended first. If that is needed after the marker is
+    /// committed, and fails, the request fails and removes the marker. Another request that has read
+    /// the marker meanwhile skips the job, although it has not run. Use
+    /// [`until_success`](crate::Once::until_success) for a job that must not be missed.
     pub fn min_validity(mut self, validity: Duration) -> Self {
         self.settings.min_validity = validity;
         self
