@@ -162,7 +162,7 @@ pub(crate) async fn release_after_section<T>(
         match error {
             ReleaseError::NotHeld { report } => {
                 return Err(HoldError::Lost {
-                    reason: LossReason::Gone { report },
+                    reason: LossReason::of_release(report),
                     value: Some(value),
                 });
             }

@@ -54,6 +54,16 @@ impl LossReason {
         }
     }
 
+    /// Why a lock was not held at its release, which has this report.
+    pub(crate) fn of_release(report: RoundReport) -> Self {
+        match report.lease_end {
+            Some(LeaseEnd::Expired) => Self::Expired,
+            Some(LeaseEnd::MaxHold) => Self::MaxHold,
+            Some(LeaseEnd::MissedHeartbeat) => Self::MissedHeartbeat,
+            Some(LeaseEnd::Gone) | None => Self::Gone { report },
+        }
+    }
+
     /// The reason as a label of metrics.
     #[cfg(feature = "metrics")]
     pub(super) fn label(&self) -> &'static str {

@@ -5,7 +5,9 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::{HoldError, InvalidRequest, LockError, MemoryMaster, Once, Outcome, Redlock, Wait};
+use redquorum::{
+    HoldError, InvalidRequest, LockError, LossReason, MemoryMaster, Once, Outcome, Redlock, Wait,
+};
 use tokio::time::{sleep, timeout};
 
 use crate::setup::{KEY, delay, executed, heal, masters, ms, redlock};
@@ -378,6 +380,22 @@ async fn a_success_is_recorded_after_an_outage_or_else_reported() {
         } else {
             assert!(matches!(result, Err(HoldError::Unrecorded { .. })))
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_that_ends_while_the_success_is_recorded_is_not_reported_as_deleted() {
+    let masters = masters::<3>();
+    let request = redlock(&masters).lock(KEY).max_hold(ms(1));
+    let job = request.once("charge", DAY).until_success();
+    let result = job.run(async |run| {
+        sleep(run.remaining() - ms(100)).await;
+        delay(&masters, &[200; 3]);
+        Ok(())
+    });
+    match result.await {
+        Err(HoldError::Lost { reason, .. }) => assert_eq!(reason, LossReason::MaxHold),
+        other => panic!("{other:?}"),
     }
 }
 
