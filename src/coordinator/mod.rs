@@ -24,6 +24,7 @@ use tokio_util::task::TaskTracker;
 use self::events::Observer;
 use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
+use self::throttle::Throttle;
 use self::watches::Watches;
 use crate::core::{MasterSet, lead};
 use crate::format::permits;
@@ -42,6 +43,10 @@ use crate::runtime::scheduler::{Driver, Scheduler};
 #[cfg(feature = "testing")]
 use crate::runtime::simulation;
 use crate::settings::Settings;
+use crate::settings::timing::DEFAULT_TTL;
+
+/// How many `once` requests may take their locks and read their markers at a time.
+const MOST_STARTING_JOBS: usize = 1_024;
 
 /// The coordinator of all locks of one [`Redlock`](crate::Redlock).
 pub(crate) struct Coordinator {
@@ -98,6 +103,8 @@ pub(crate) struct Masters {
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
     pub(crate) gate: Gate,
+    /// Where `once` requests wait while many others have yet to read their markers.
+    pub(crate) job_throttle: Throttle,
     /// The keys that were recently found to hold locks and not other data, with the holder's label.
     pub(crate) known_locks: RecentCache<Option<Arc<str>>>,
     /// [`Activity::users`] of the process that opened these connections. It is here because
@@ -239,6 +246,7 @@ impl Coordinator {
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Gate::default(),
+            job_throttle: Throttle::new(MOST_STARTING_JOBS, DEFAULT_TTL),
             known_locks: RecentCache::default(),
             users: self.activity().users.clone(),
             pid: process::id(),

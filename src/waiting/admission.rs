@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::WaitProgress;
@@ -55,6 +56,34 @@ pub(crate) async fn enter_early(
     Ok(())
 }
 
+/// Waits until a `once` request may take its lock. Drop the result when the request has read its
+/// marker, or queues for a busy lock.
+///
+/// That read waits for a hung minority too, which the lag does not show. A burst of jobs would
+/// meanwhile take more locks than the process can extend. So only so many jobs start at a time. A
+/// request spends at most half of its wait here. It then goes ahead without a slot, but in a wave.
+pub(crate) async fn enter_as_job<'a>(
+    masters: &'a Masters,
+    progress: &WaitProgress,
+) -> Option<SemaphorePermit<'a>> {
+    if must_try(progress) {
+        return None;
+    }
+    let slot = timeout(progress.left() / 2, masters.job_throttle.acquire_slot());
+    let slot = slot.await.ok().flatten();
+    if slot.is_none() {
+        progress.revoke_admission();
+    }
+    slot
+}
+
+/// Only attempts show an outage. So a request makes them in the last second of its wait, and if it
+/// counts them or has a `max_outage`.
+fn must_try(progress: &WaitProgress) -> bool {
+    let limits = &progress.limits;
+    progress.left() <= LONG_TIMEOUT || limits.has_attempt_limit() || limits.max_outage.is_some()
+}
+
 async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Result<(), LockError> {
     // A request that retries is counted by its `Waiter`.
     #[cfg(feature = "metrics")]
@@ -65,13 +94,8 @@ async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Resul
     let start_waves = || drop(masters.runtime.spawn(admit_in_waves(masters.clone())));
     let mut woken = None;
     loop {
-        // Only attempts show an outage. So a request makes them in the last second of its wait, and
-        // if it counts them or has a `max_outage`. It then waits only in a burst. A link that is
-        // behind parks those attempts.
-        let spare_time = progress.left().saturating_sub(LONG_TIMEOUT);
-        let limits = &progress.limits;
-        let must_try =
-            spare_time.is_zero() || limits.has_attempt_limit() || limits.max_outage.is_some();
+        // A request that must try waits only in a burst. A link that is behind parks its attempts.
+        let must_try = must_try(progress);
         let is_burst = room(masters) == 0 || masters.gate.waiting() >= LARGEST_WAVE;
         let may_pass = !is_burst || lag(masters) >= LONG_TIMEOUT;
         if may_pass && (must_try || masters.gate.waiting() == gate::CAPACITY) {
@@ -86,7 +110,7 @@ async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Resul
         let pause = if must_try {
             left.min(LONG_TIMEOUT / 4)
         } else {
-            spare_time
+            progress.left().saturating_sub(LONG_TIMEOUT)
         };
         if timeout(pause, woken).await.is_ok() {
             return Ok(());

@@ -302,6 +302,11 @@ impl WaitProgress {
         !mem::replace(&mut lock(&self.state).is_admitted, true)
     }
 
+    /// Makes the request pass admission control again before its next attempt.
+    pub(super) fn revoke_admission(&self) {
+        lock(&self.state).is_admitted = false;
+    }
+
     /// Records that the request has been admitted and has entered the local queue.
     pub(crate) fn record_queued(&self) {
         lock(&self.state).has_queued = true;

@@ -102,12 +102,18 @@ impl<K: Kind> Once<K> {
         request.validate(&due_marker().name)?;
         let attempt = || async move {
             let interval = schedule.min_repeat_interval();
+            let mut slot = admission::enter_as_job(&lock.masters, progress).await;
             // Stop waiting for the lock as soon as the marker shows that another client has run the
             // job.
+            let has_run = async {
+                progress.until_queued().await;
+                drop(slot.take());
+                until_job_has_run(lock, due_marker.clone(), interval, progress).await;
+            };
             let guard = tokio::select! {
                 biased;
                 acquired = K::acquire(request, progress) => acquired?,
-                () = until_job_has_run(lock, due_marker.clone(), interval, progress) => return Ok(None),
+                () = has_run => return Ok(None),
             };
             // If `decide_under_lock` fails, it drops the guard, so the lock is free until the
             // retry. Another client can then try, and may reach the masters that this client could
