@@ -28,6 +28,8 @@ pub struct Takeover {
     overlap_ends: Moment,
     /// When the previous server took over, or the clock's origin if that is unknown.
     pub(in crate::core) previous_at: Moment,
+    /// Whether a replaced server had an overlap, even if a proof has ended that overlap (S27).
+    is_failover: bool,
 }
 
 impl Takeover {
@@ -41,6 +43,7 @@ impl Takeover {
             at: before(now),
             overlap_ends: before(now.after(overlap)),
             previous_at: Moment::default(),
+            is_failover: !overlap.is_zero(),
         }
     }
 
@@ -48,8 +51,7 @@ impl Takeover {
     /// If so, a round that began at `time` may have been answered by the old primary, so the extra
     /// TTL (the *margin*) that the round gave the key won't count in the next failover.
     pub fn is_failover_after(self, time: Moment) -> bool {
-        // The overlap ends before `at` if another connection has proved a switchover first (S27).
-        time < self.at && self.at != self.overlap_ends
+        time < self.at && self.is_failover
     }
 
     /// A copy whose overlap ends at `by` at the latest, for when the previous server is known to
@@ -69,6 +71,7 @@ impl Takeover {
             at: self.at.max(next.at),
             overlap_ends: self.overlap_ends.max(next.overlap_ends),
             previous_at: self.previous_at.max(next.previous_at),
+            is_failover: self.is_failover || next.is_failover,
         }
     }
 }
@@ -184,9 +187,11 @@ mod tests {
     }
 
     #[test]
-    fn p1_a_switchover_is_a_failover_even_if_another_connection_has_proved_it_first() {
-        let takeover = failover(100, 10).with_overlap_ended(at(99));
-        assert!(takeover.is_failover_after(at(98)));
+    fn p1_a_switchover_is_a_failover_whenever_it_was_proved() {
+        for proved in [99, 100, 101] {
+            let takeover = failover(100, 10).with_overlap_ended(at(proved));
+            assert!(takeover.is_failover_after(at(98)), "{proved}");
+        }
     }
 
     #[test]
