@@ -155,12 +155,8 @@ fn confirm(world: &World, client: usize, result: Result<(), ShutdownError>) {
                 "P4: shutdown of c{client} returned Ok, but it holds a lock"
             ));
         }
-        for released in world.given_up[client].take() {
-            results::confirmed(
-                world.view(client, world.setting.ttls[0]),
-                "shutdown",
-                &released,
-            );
+        for (released, ttl) in world.given_up[client].take() {
+            results::shut_down(world.view(client, ttl), &released);
         }
     }
 }

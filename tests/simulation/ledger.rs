@@ -150,13 +150,15 @@ impl Drop for Relied {
             holding::lost(&self.world, &holding.lease, &reason);
         }
         let Lease {
-            client, key, token, ..
-        } = holding.lease;
-        self.world.given_up[client].borrow_mut().push(Released {
+            client,
             key,
             token,
-            at: now(),
-        });
+            ttl,
+            ..
+        } = holding.lease;
+        let at = now();
+        let mut given_up = self.world.given_up[client].borrow_mut();
+        given_up.push((Released { key, token, at }, ttl));
     }
 }
 

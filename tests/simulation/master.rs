@@ -397,6 +397,20 @@ impl Master {
         self.always(key, from, to, |tokens| tokens.contains(&token.as_bytes()))
     }
 
+    /// Whether the key was given a later expiry since this time, with the token in it.
+    pub(crate) fn was_extended(&self, key: &str, token: &str, since: Duration) -> bool {
+        let server = self.server.borrow();
+        let Some(history) = server.store.history(key.as_bytes()) else {
+            return false;
+        };
+        let expiry = |time| {
+            let entry = history.at(time).as_ref()?;
+            let has_token = entry.tokens(self.clock(time)).contains(&token.as_bytes());
+            entry.expires.filter(|_| has_token)
+        };
+        expiry(since).is_some() && expiry(now()) > expiry(since)
+    }
+
     /// The first token that a key has now.
     pub(crate) fn token(&self, key: &str) -> Option<String> {
         let server = self.server.borrow();

@@ -62,8 +62,8 @@ pub(crate) struct World {
     pub(crate) terminate: Vec<Notify>,
     pub(crate) drains: Vec<Cell<Option<Drain>>>,
     pub(crate) sections: Vec<Sections>,
-    /// The locks that each client's present process has given up.
-    pub(crate) given_up: Vec<RefCell<Vec<Released>>>,
+    /// The locks that each client's present process has given up, each with its TTL.
+    pub(crate) given_up: Vec<RefCell<Vec<(Released, Duration)>>>,
     /// Watches the `Redlock` of each client's present process.
     pub(crate) leak_detectors: Vec<RefCell<Option<LeakDetector>>>,
     deferred: RefCell<BTreeMap<Duration, Vec<Check>>>,
@@ -201,7 +201,10 @@ impl World {
     pub(crate) fn exited(&self, client: usize) {
         self.drains[client].take();
         self.sections[client].forget();
-        let given_up = self.given_up[client].take().into_iter();
+        let given_up = self.given_up[client]
+            .take()
+            .into_iter()
+            .map(|(lock, _)| lock);
         let held = given_up
             .filter(|lock| lock.at == now())
             .map(|lock| lock.key);

@@ -90,6 +90,8 @@ exemptions! {
     RunAboutToStart,
     /// The command went to a dead connection, so it is true that its result is unknown (S5).
     LostReply,
+    /// A shutdown has waited for the key's TTL, but an extension arrived after the lock's end.
+    DelayedExtension,
 
     // Failovers
     /// The holder can't find the new primary 3 s before its deadline.

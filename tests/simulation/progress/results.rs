@@ -23,7 +23,7 @@ pub(crate) struct Released {
     pub(crate) at: Duration,
 }
 
-/// `release` or `shutdown` has returned `Ok`. A master counts even if an old snapshot has brought
+/// `release` or `unlock` has returned `Ok`. A master counts even if an old snapshot has brought
 /// the key back since.
 pub(crate) fn confirmed(view: View<'_>, call: &str, Released { key, token, at }: &Released) {
     view.applied("P4", *at, now());
@@ -35,6 +35,24 @@ pub(crate) fn confirmed(view: View<'_>, call: &str, Released { key, token, at }:
         let client = view.client;
         view.world.breaks(format!(
             "P4: {call} of c{client} returned Ok, but no quorum is free of {key} ({token})"
+        ));
+    }
+}
+
+/// `shutdown` or `drain` has returned `Ok`. The view has the lock's TTL.
+pub(crate) fn shut_down(view: View<'_>, Released { key, token, at }: &Released) {
+    view.applied("P4", *at, now());
+    let failure = unexcused(view.world, "P4, shutdown", |exempt| {
+        let is_free = |master: &Master| {
+            let is_late = now() >= *at + view.ttl && master.was_extended(key, token, *at);
+            !master.holds(key, token, *at, now())
+                || exempt.excuse(Exemption::DelayedExtension, is_late)
+        };
+        view.world.quorum(is_free).is_none().then_some(view.client)
+    });
+    if let Some(client) = failure {
+        view.world.breaks(format!(
+            "P4: shutdown of c{client} returned Ok, but no quorum is free of {key} ({token})"
         ));
     }
 }
