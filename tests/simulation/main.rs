@@ -236,7 +236,12 @@ fn more_seeds_reach_every_wanted_event() {
     let resting_leaders = [227, 241, 396];
     // An extension, and the read of a job's marker, end just at `min_validity`.
     let little_validity = [5926, 5929];
-    let seeds = (0..150).chain(resting_leaders).chain(little_validity);
+    // A connection dies in a long stall, and an extension arrives during a shutdown.
+    let rare_exemptions = [6083, 7235];
+    let seeds = (0..150)
+        .chain(resting_leaders)
+        .chain(little_validity)
+        .chain(rare_exemptions);
     let campaign = Campaign::on_all_cores(seeds.chain(failovers));
     println!("{}", campaign.summary());
     campaign.assert_sound();

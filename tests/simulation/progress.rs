@@ -25,7 +25,7 @@
 //! - 7 round trips plus 100 ms after a connection broke. An attempt to connect that reaches
 //!   `connect_timeout` counts as a break.
 //! - 11 round trips plus 750 ms after a connection died without a FIN or RST, or while the network
-//!   holds that packet back.
+//!   holds that packet back. If that connection's last replies were slow, P3 allows up to 5 s.
 //!
 //! A master counts as down while a handshake with it is lost, because that looks like a slow one.
 //!
@@ -292,6 +292,25 @@ impl View<'_> {
             + span.round_trips(1, exempt)
             + exempt.allow(Exemption::Rounding, ROUNDING);
         (!span.fails(exempt) && slowest <= self.timeout()).then_some(span)
+    }
+
+    /// Whether the client may still be waiting for a dead connection, because a stall had delayed
+    /// its last replies. It then waits for almost five times as long as those took.
+    fn awaits_slow_dead_connection(self, master: &Master, time: Duration) -> bool {
+        let network = self.world.network();
+        let history = network.history(self.client, self.set, master.index);
+        let mut stall = Duration::ZERO;
+        let mut waits_until = Duration::ZERO;
+        for (start, end, status) in history.during(time.saturating_sub(6 * BEHIND), time) {
+            let is_stalled = status.health == Health::Stalled;
+            stall = (stall + end - start) * u32::from(is_stalled);
+            if !status.is_half_open {
+                waits_until = Duration::ZERO;
+            } else if is_stalled {
+                waits_until = waits_until.max(end + 5 * stall.min(BEHIND));
+            }
+        }
+        time + SILENCE < waits_until
     }
 
     /// Whether one stall in this period is longer than the timeout.

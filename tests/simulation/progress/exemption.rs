@@ -84,6 +84,8 @@ exemptions! {
     PermitExtensions,
     /// The releases that a master missed count for the time of its outage.
     MissedReleases,
+    /// A connection that dies just after slow replies can take up to 5 s to replace.
+    DeadAfterSlowReplies,
 
     // P4
     /// A run starts one round trip after its marker is committed.

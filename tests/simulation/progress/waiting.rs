@@ -209,8 +209,11 @@ impl Waiter {
         exempt: &Exemptions,
     ) -> bool {
         let view = world.view(self.client, self.wish.ttl);
-        view.answers(master, from, to, exempt)
-            .is_some_and(|span| span.votes(exempt) && span.connecting(exempt) <= LONGEST_IDLE / 2)
+        let is_usable = view
+            .answers(master, from, to, exempt)
+            .is_some_and(|span| span.votes(exempt) && span.connecting(exempt) <= LONGEST_IDLE / 2);
+        let is_slow_to_replace = || view.awaits_slow_dead_connection(master, from);
+        is_usable && !exempt.excuse(Exemption::DeadAfterSlowReplies, is_slow_to_replace())
     }
 
     fn overtaken_by(&self, world: &World, other: &Waiter) {
