@@ -24,7 +24,6 @@ use tokio_util::task::TaskTracker;
 use self::events::Observer;
 use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
-use self::throttle::Throttle;
 use self::watches::Watches;
 use crate::core::{MasterSet, lead};
 use crate::format::permits;
@@ -43,10 +42,6 @@ use crate::runtime::scheduler::{Driver, Scheduler};
 #[cfg(feature = "testing")]
 use crate::runtime::simulation;
 use crate::settings::Settings;
-use crate::settings::timing::DEFAULT_TTL;
-
-/// How many `once` requests may take their locks and read their markers at a time.
-const MOST_STARTING_JOBS: usize = 1_024;
 
 /// The coordinator of all locks of one [`Redlock`](crate::Redlock).
 pub(crate) struct Coordinator {
@@ -95,6 +90,8 @@ pub(crate) struct Masters {
     /// Where the tasks of this process wait for one another.
     pub(crate) local_queues: Arc<LocalQueues>,
     pub(crate) marker_waiters: MarkerWaiters,
+    /// Counts the jobs that hold their locks and are reading their markers.
+    pub(crate) marker_reads: TaskTracker,
     /// The name under which users of these connections join the masters' queues. It is also part of
     /// their tokens.
     pub(crate) name: ClientName,
@@ -103,8 +100,6 @@ pub(crate) struct Masters {
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
     pub(crate) gate: Gate,
-    /// Where `once` requests wait while many others have yet to read their markers.
-    pub(crate) job_throttle: Throttle,
     /// The keys that were recently found to hold locks and not other data, with the holder's label.
     pub(crate) known_locks: RecentCache<Option<Arc<str>>>,
     /// [`Activity::users`] of the process that opened these connections. It is here because
@@ -242,11 +237,11 @@ impl Coordinator {
             watches,
             local_queues: process.local_queues.clone(),
             marker_waiters: MarkerWaiters::default(),
+            marker_reads: TaskTracker::new(),
             name,
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Gate::default(),
-            job_throttle: Throttle::new(MOST_STARTING_JOBS, DEFAULT_TTL),
             known_locks: RecentCache::default(),
             users: self.activity().users.clone(),
             pid: process::id(),

@@ -1,48 +1,41 @@
-//! A bound on how many requests take one step at a time.
+//! A bound on the commands that waiters have in flight.
 //!
 //! Without it, 50 000 waiters that wake together would time out behind one another's commands, and
 //! all retry.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::settings::timing::POLL_INTERVAL;
 
-/// The default number of slots. A master answers this many commands within a few milliseconds.
+/// The number of slots. A master answers this many commands within a few milliseconds.
 const MOST_IN_FLIGHT: usize = 128;
 
 pub(crate) struct Throttle {
     slots: Semaphore,
     slots_granted: AtomicUsize,
-    /// If nobody gets a slot for this long, the slots belong to futures that are not being polled.
-    stuck_after: Duration,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self::new(MOST_IN_FLIGHT, POLL_INTERVAL)
+        Self {
+            slots: Semaphore::new(MOST_IN_FLIGHT),
+            slots_granted: AtomicUsize::new(0),
+        }
     }
 }
 
 impl Throttle {
-    pub(crate) fn new(slots: usize, stuck_after: Duration) -> Self {
-        Self {
-            slots: Semaphore::new(slots),
-            slots_granted: AtomicUsize::new(0),
-            stuck_after,
-        }
-    }
-
-    /// Waits for a slot, in order of arrival. If the slots are stuck, the caller goes on without one.
+    /// Waits for a slot, in order of arrival. If nobody gets one for a whole poll interval, the
+    /// slots belong to futures that are not being polled, and the caller goes on without one.
     pub(crate) async fn acquire_slot(&self) -> Option<SemaphorePermit<'_>> {
         let mut slot = pin!(self.slots.acquire());
         loop {
             let before = self.slots_granted.load(Ordering::Relaxed);
-            if let Ok(slot) = timeout(self.stuck_after, &mut slot).await {
+            if let Ok(slot) = timeout(POLL_INTERVAL, &mut slot).await {
                 self.slots_granted.fetch_add(1, Ordering::Relaxed);
                 return slot.ok();
             }

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::WaitProgress;
 use crate::coordinator::{Coordinator, Masters};
 use crate::error::LockError;
 use crate::master::{Fault, Master};
+use crate::round::marker::limit_for_all;
 use crate::runtime::activity::Activity;
 use crate::runtime::gate;
 use crate::settings::timing::{ADMISSION_TICK, LONG_TIMEOUT};
@@ -56,25 +56,31 @@ pub(crate) async fn enter_early(
     Ok(())
 }
 
-/// Waits until a `once` request may take its lock. Drop the result when the request has read its
-/// marker, or queues for a busy lock.
-///
-/// That read waits for a hung minority too, which the lag does not show. A burst of jobs would
-/// meanwhile take more locks than the process can extend. So only so many jobs start at a time. A
-/// request spends at most half of its wait here. It then goes ahead without a slot, but in a wave.
-pub(crate) async fn enter_as_job<'a>(
-    masters: &'a Masters,
+/// Like [`enter`] for a `once` request, which reads its marker with its lock held. That read waits
+/// for a hung minority too, and a burst of jobs would meanwhile take more locks than the process can
+/// extend. So once a wave of jobs waits for such a master, the next jobs wait without their locks.
+pub(crate) async fn enter_as_job(
+    masters: &Arc<Masters>,
     progress: &WaitProgress,
-) -> Option<SemaphorePermit<'a>> {
-    if must_try(progress) {
-        return None;
-    }
-    let slot = timeout(progress.left() / 2, masters.job_throttle.acquire_slot());
-    let slot = slot.await.ok().flatten();
-    if slot.is_none() {
+) -> Result<(), LockError> {
+    loop {
+        enter(masters, progress).await?;
+        if !are_jobs_stalled(masters) || must_try(progress) {
+            return Ok(());
+        }
         progress.revoke_admission();
+        let spare_time = progress.left().saturating_sub(LONG_TIMEOUT);
+        sleep(spare_time.min(LONG_TIMEOUT)).await;
     }
-    slot
+}
+
+/// Whether a wave of jobs waits for one master. The count alone would not show that, because it
+/// includes futures that are not being polled.
+fn are_jobs_stalled(masters: &Masters) -> bool {
+    let is_awaited = |master: &Arc<dyn Master>| {
+        master.backlog() >= LARGEST_WAVE && master.is_catching_up(limit_for_all(masters))
+    };
+    masters.marker_reads.len() >= LARGEST_WAVE && masters.all.iter().any(is_awaited)
 }
 
 /// Only attempts show an outage. So a request makes them in the last second of its wait, and if it

@@ -29,11 +29,11 @@ async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> 
     matches!(Box::pin(is_committed).await, Ok(true))
 }
 
-/// Returns when the job is found to have run, which a committed *marker* key shows. Call this once
-/// the lock request has queued.
+/// Returns when the job is found to have run, which a committed *marker* key shows. Poll this
+/// future in the same task as the lock request, and after it.
 ///
-/// This future reads the marker once. After that, the first of the lock's waiters in this process
-/// polls the markers for all of them.
+/// Once the lock request has queued, this future reads the marker once. After that, the first of
+/// the lock's waiters in this process polls the markers for all of them.
 ///
 /// `marker` returns the marker to look for. For a periodic job, that marker changes with each
 /// period. A committed marker stays for at least `span`, which limits the interval between polls.
@@ -43,6 +43,7 @@ pub(crate) async fn until_job_has_run(
     span: Duration,
     progress: &WaitProgress,
 ) {
+    progress.until_queued().await;
     sleep(FIRST_MARKER_POLL).await;
     let slot = lock
         .masters

@@ -1,11 +1,9 @@
 //! More requests than the masters can serve: held locks come first, and new requests wait or are
 //! refused.
 
-use std::cell::Cell;
-
 use futures::FutureExt;
 use futures::future::join_all;
-use redquorum::{HoldError, LockError, MemoryMaster, Outcome, Redlock, Wait};
+use redquorum::{LockError, MemoryMaster, Redlock};
 use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep};
 
@@ -116,71 +114,4 @@ async fn a_dead_master_does_not_count_as_the_fastest() {
     masters[1].stall();
     let _requests = parked(&redlock, 3_000);
     assert_eq!(masters[2].executed(), 1_024);
-}
-
-/// Requests these jobs at once, and counts their runs. Panics if one fails.
-async fn run_jobs(redlock: &Redlock, count: usize, wait: Wait, runs: &Cell<usize>) {
-    let job = |number| {
-        let job = redlock.lock(format!("job:{number}")).wait(wait);
-        job.once("run", ms(60_000)).run(async |_run| {
-            runs.set(runs.get() + 1);
-            Ok::<_, HoldError>(())
-        })
-    };
-    for outcome in join_all((0..count).map(job)).await {
-        assert_eq!(outcome.unwrap(), Outcome::Ran(()));
-    }
-}
-
-/// Each job waits for the hung master with its lock held, and each held lock must be extended.
-#[tokio::test(start_paused = true)]
-async fn a_burst_of_jobs_takes_few_locks_while_it_waits_for_a_hung_minority() {
-    let masters = masters::<3>();
-    let redlock = patient(&masters);
-    masters[0].stall();
-    let runs = Cell::new(0);
-    tokio::join!(run_jobs(&redlock, 3_000, Wait::Forever, &runs), async {
-        sleep(ms(4_000)).await;
-        assert_eq!((runs.get(), masters[1].keys().len()), (0, 1_024));
-        let began = Instant::now();
-        redlock.lock(KEY).await.map(drop).unwrap();
-        assert_eq!(began.elapsed(), ms(0), "other requests don't wait");
-    });
-    assert_eq!(runs.get(), 3_000);
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_job_of_a_burst_runs_out_of_time_behind_the_others() {
-    for wait in [Wait::No, ms(500).into(), ms(3_000).into()] {
-        let masters = masters::<3>();
-        let redlock = patient(&masters);
-        masters[0].stall();
-        let began = Instant::now();
-        let runs = Cell::new(0);
-        tokio::join!(run_jobs(&redlock, 3_000, wait, &runs), async {
-            sleep(ms(1_600)).await;
-            assert_eq!(masters[1].keys().len(), 3_000, "{wait:?}");
-        });
-        assert!(began.elapsed() < ms(7_000), "{:?}", began.elapsed());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn jobs_that_wait_for_a_busy_lock_hold_up_no_other_job() {
-    let masters = masters::<3>();
-    let redlock = patient(&masters);
-    let _held = redlock.lock(KEY).auto_extend().await.unwrap();
-    let waiting = (0..1_500).map(|number| {
-        let job = redlock.lock(KEY).once(number.to_string(), ms(60_000));
-        job.run(async |_run| Ok::<_, HoldError>(()))
-    });
-    tokio::select! {
-        _ = join_all(waiting) => panic!("the lock is held"),
-        () = async {
-            sleep(ms(100)).await;
-            let began = Instant::now();
-            run_jobs(&redlock, 1, Wait::Forever, &Cell::new(0)).await;
-            assert_eq!(began.elapsed(), ms(0));
-        } => {}
-    }
 }

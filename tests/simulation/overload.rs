@@ -3,15 +3,17 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use futures::FutureExt;
 use futures::future::join_all;
-use redquorum::{LockError, Redlock};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use redquorum::{HoldError, LockError, Outcome, Redlock, Wait};
 use tokio::task::unconstrained;
 use tokio::time::sleep;
 
 use super::clock::{ms, now};
 use super::liveness::{LATENCY, START, healthy, simulate};
 use super::network::Flaw;
+use super::scene::{Scene, setting};
 use super::setting::Setting;
 use super::world::World;
 
@@ -154,4 +156,68 @@ fn p3_a_waiter_adds_no_attempts_to_the_load_of_masters_that_slow_down() {
             "the first and the last, at {delay:?}"
         );
     }
+}
+
+/// A job of its own, which must run.
+fn job(redlock: &Redlock, number: usize, wait: Wait) -> impl Future<Output = ()> + use<> {
+    let request = redlock.lock(format!("burst:{number}")).wait(wait);
+    let running = request
+        .once("run", ms(60_000))
+        .run(async |_run| Ok::<_, HoldError>(()));
+    running.map(|outcome| assert_eq!(outcome.unwrap(), Outcome::Ran(())))
+}
+
+/// Requests 3 000 jobs just as one of three masters begins to hang. Returns how many of them hold
+/// their locks while that master is still waited for.
+fn locks_of_a_burst_beside_a_hung_master(wait: Wait) -> usize {
+    let mut scene = Scene::new(setting(3));
+    let mut served = scene.start(0, async move |redlock| {
+        sleep(ms(10)).await;
+        let burst = (0..3_000).map(|number| tokio::spawn(job(redlock, number, wait)));
+        let burst = Vec::from_iter(burst);
+        sleep(ms(500)).await;
+        let asked = now();
+        drop(redlock.lock("plain").await.unwrap());
+        assert!(now() - asked < ms(10), "other requests don't wait");
+        join_all(burst).await.iter().all(Result::is_ok)
+    });
+    scene.run_until(5);
+    let hung = Flaw {
+        held: true,
+        ..Flaw::default()
+    };
+    scene.world.network().set_path(0, 0, hung);
+    scene.run_until(900);
+    let keys = scene.world.masters[1].keys();
+    scene.run_until(3_000);
+    assert_eq!(served.try_recv(), Ok(true), "{wait:?}");
+    keys.iter().filter(|key| key.contains("burst:")).count()
+}
+
+/// Each job waits for the hung master with its lock held, and each held lock must be extended.
+#[test]
+fn a_burst_of_jobs_takes_few_locks_while_it_waits_for_a_hung_minority() {
+    let locks = locks_of_a_burst_beside_a_hung_master(ms(15_000).into());
+    assert!((1_024..=2_048).contains(&locks), "{locks}");
+}
+
+#[test]
+fn jobs_with_little_time_do_not_wait_for_those_before_them() {
+    for wait in [Wait::No, ms(1_500).into()] {
+        assert_eq!(locks_of_a_burst_beside_a_hung_master(wait), 3_000);
+    }
+}
+
+#[test]
+fn jobs_that_nobody_polls_delay_no_other_job() {
+    let mut scene = Scene::new(setting(3));
+    let mut served = scene.start(0, async |redlock| {
+        let jobs = (1..=1_500).map(|number| job(redlock, number, Wait::Forever));
+        let mut batch = FuturesUnordered::from_iter(jobs);
+        batch.next().await;
+        job(redlock, 0, Wait::Forever).await;
+        batch
+    });
+    scene.run_until(200);
+    assert!(served.try_recv().is_ok());
 }

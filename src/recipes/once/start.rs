@@ -101,19 +101,14 @@ impl<K: Kind> Once<K> {
         // the lock's name, so it may be too long even though the lock's name is valid.
         request.validate(&due_marker().name)?;
         let attempt = || async move {
+            admission::enter_as_job(&lock.masters, progress).await?;
             let interval = schedule.min_repeat_interval();
-            let mut slot = admission::enter_as_job(&lock.masters, progress).await;
             // Stop waiting for the lock as soon as the marker shows that another client has run the
             // job.
-            let has_run = async {
-                progress.until_queued().await;
-                drop(slot.take());
-                until_job_has_run(lock, due_marker.clone(), interval, progress).await;
-            };
             let guard = tokio::select! {
                 biased;
                 acquired = K::acquire(request, progress) => acquired?,
-                () = has_run => return Ok(None),
+                () = until_job_has_run(lock, due_marker.clone(), interval, progress) => return Ok(None),
             };
             // If `decide_under_lock` fails, it drops the guard, so the lock is free until the
             // retry. Another client can then try, and may reach the masters that this client could
