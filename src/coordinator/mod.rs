@@ -100,6 +100,8 @@ pub(crate) struct Masters {
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
     pub(crate) gate: Gate,
+    /// Where new jobs wait while many others wait for a hung master.
+    pub(crate) job_gate: Gate,
     /// The keys that were recently found to hold locks and not other data, with the holder's label.
     pub(crate) known_locks: RecentCache<Option<Arc<str>>>,
     /// [`Activity::users`] of the process that opened these connections. It is here because
@@ -242,6 +244,7 @@ impl Coordinator {
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Gate::default(),
+            job_gate: Gate::default(),
             known_locks: RecentCache::default(),
             users: self.activity().users.clone(),
             pid: process::id(),

@@ -19,7 +19,7 @@ use crate::master::{Fault, Master};
 use crate::round::marker::limit_for_all;
 use crate::runtime::activity::Activity;
 use crate::runtime::gate;
-use crate::settings::timing::{ADMISSION_TICK, LONG_TIMEOUT};
+use crate::settings::timing::{ADMISSION_TICK, LONG_TIMEOUT, SHORT_TIMEOUT};
 
 /// The commands of a sudden burst have no age yet. So this many unanswered commands close the gate
 /// too, and no wave is larger.
@@ -68,9 +68,22 @@ pub(crate) async fn enter_as_job(
         if !are_jobs_stalled(masters) || must_try(progress) {
             return Ok(());
         }
+        let start_waves = || drop(masters.runtime.spawn(admit_jobs(masters.clone())));
+        let Some(woken) = masters.job_gate.join(progress.began, start_waves) else {
+            return Ok(());
+        };
+        // At the end of its spare time the request must try.
+        let _ = timeout(progress.left().saturating_sub(LONG_TIMEOUT), woken).await;
         progress.revoke_admission();
-        let spare_time = progress.left().saturating_sub(LONG_TIMEOUT);
-        sleep(spare_time.min(LONG_TIMEOUT)).await;
+    }
+}
+
+/// Runs while the jobs' gate is closed.
+async fn admit_jobs(masters: Arc<Masters>) {
+    while !masters.job_gate.try_open() {
+        sleep(SHORT_TIMEOUT).await;
+        let room = LARGEST_WAVE * usize::from(!are_jobs_stalled(&masters));
+        masters.job_gate.wake(room);
     }
 }
 
