@@ -29,6 +29,9 @@ const LARGEST_WAVE: usize = 1_024;
 /// flight or waiting to start on the library's background thread.
 const MONITOR_ROUNDS_LIMIT: usize = 16_384;
 
+/// New jobs wait while this many others hold their locks and wait for a late master.
+const MOST_STALLED_JOBS: usize = 256;
+
 /// Waits until the request may make an attempt, which is normally at once. Nothing has been sent,
 /// so dropping the future leaves nothing behind.
 pub(crate) async fn enter(
@@ -58,7 +61,7 @@ pub(crate) async fn enter_early(
 
 /// Like [`enter`] for a `once` request, which reads its marker with its lock held. That read waits
 /// for a hung minority too, and a burst of jobs would meanwhile take more locks than the process can
-/// extend. So once a wave of jobs waits for such a master, the next jobs wait without their locks.
+/// extend. So once many jobs wait for such a master, the next jobs wait without their locks.
 pub(crate) async fn enter_as_job(
     masters: &Arc<Masters>,
     progress: &WaitProgress,
@@ -87,13 +90,14 @@ async fn admit_jobs(masters: Arc<Masters>) {
     }
 }
 
-/// Whether a wave of jobs waits for one master. The count alone would not show that, because it
-/// includes futures that are not being polled.
+/// Whether many jobs wait for a master that is far behind. The count alone would not show that,
+/// because it includes futures that are not being polled.
 fn are_jobs_stalled(masters: &Masters) -> bool {
     let is_awaited = |master: &Arc<dyn Master>| {
-        master.backlog() >= LARGEST_WAVE && master.is_catching_up(limit_for_all(masters))
+        master.lag(Instant::now()) >= LONG_TIMEOUT / 2
+            && master.is_catching_up(limit_for_all(masters))
     };
-    masters.marker_reads.len() >= LARGEST_WAVE && masters.all.iter().any(is_awaited)
+    masters.marker_reads.len() >= MOST_STALLED_JOBS && masters.all.iter().any(is_awaited)
 }
 
 /// Only attempts show an outage. So a request makes them in the last second of its wait, and if it

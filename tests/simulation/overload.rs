@@ -167,19 +167,20 @@ fn job(redlock: &Redlock, number: usize, wait: Wait) -> impl Future<Output = ()>
     running.map(|outcome| assert_eq!(outcome.unwrap(), Outcome::Ran(())))
 }
 
-/// Requests 3 000 jobs just as one of three masters begins to hang. Returns how many of them hold
-/// their locks while that master is still waited for.
-fn locks_of_a_burst_beside_a_hung_master(wait: Wait) -> usize {
+/// Requests `early` jobs as one of three masters begins to hang, and 300 more after 600 ms. Returns
+/// how many hold their locks while that master is still waited for.
+fn locks_of_jobs_beside_a_hung_master(early: usize, wait: Wait) -> usize {
     let mut scene = Scene::new(setting(3));
     let mut served = scene.start(0, async move |redlock| {
+        let spawn = |number| tokio::spawn(job(redlock, number, wait));
         sleep(ms(10)).await;
-        let burst = (0..3_000).map(|number| tokio::spawn(job(redlock, number, wait)));
-        let burst = Vec::from_iter(burst);
-        sleep(ms(500)).await;
+        let mut jobs = Vec::from_iter((0..early).map(spawn));
+        sleep(ms(600)).await;
+        jobs.extend((early..early + 300).map(spawn));
         let asked = now();
         drop(redlock.lock("plain").await.unwrap());
         assert!(now() - asked < ms(10), "other requests don't wait");
-        join_all(burst).await.iter().all(Result::is_ok)
+        join_all(jobs).await.iter().all(Result::is_ok)
     });
     scene.run_until(5);
     let hung = Flaw {
@@ -189,22 +190,22 @@ fn locks_of_a_burst_beside_a_hung_master(wait: Wait) -> usize {
     scene.world.network().set_path(0, 0, hung);
     scene.run_until(900);
     let keys = scene.world.masters[1].keys();
-    scene.run_until(3_000);
-    assert_eq!(served.try_recv(), Ok(true), "{wait:?}");
+    scene.run_until(1_700);
+    assert_eq!(served.try_recv(), Ok(true), "{early}, {wait:?}");
     keys.iter().filter(|key| key.contains("burst:")).count()
 }
 
 /// Each job waits for the hung master with its lock held, and each held lock must be extended.
 #[test]
-fn a_burst_of_jobs_takes_few_locks_while_it_waits_for_a_hung_minority() {
-    let locks = locks_of_a_burst_beside_a_hung_master(ms(15_000).into());
-    assert!((1_024..=2_048).contains(&locks), "{locks}");
+fn new_jobs_take_no_locks_while_many_others_wait_for_a_hung_minority() {
+    assert_eq!(locks_of_jobs_beside_a_hung_master(256, Wait::Forever), 256);
+    assert_eq!(locks_of_jobs_beside_a_hung_master(255, Wait::Forever), 555);
 }
 
 #[test]
 fn jobs_with_little_time_do_not_wait_for_those_before_them() {
-    for wait in [Wait::No, ms(1_500).into()] {
-        assert_eq!(locks_of_a_burst_beside_a_hung_master(wait), 3_000);
+    for wait in [Wait::No, ms(1_200).into()] {
+        assert_eq!(locks_of_jobs_beside_a_hung_master(256, wait), 556);
     }
 }
 

@@ -222,7 +222,7 @@ impl<K: Kind> Once<K> {
     /// Before it gives up, the client tries a new connection, unless the master timeout is below one
     /// second. That takes the wait to five or six seconds if the master's last replies took a second.
     ///
-    /// While 1 024 other jobs of this client wait for such a master, the request waits before it
+    /// While 256 other jobs of this client wait for such a master, the request waits before it
     /// takes its lock, except in the last second of `wait`.
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.request = self.request.wait(wait);
