@@ -90,11 +90,11 @@ async fn admit_jobs(masters: Arc<Masters>) {
     }
 }
 
-/// Whether many jobs wait for a master that is far behind. The count alone would not show that,
-/// because it includes futures that are not being polled.
+/// Whether many jobs wait for a master that is later than its distance explains. The count alone
+/// would not show that, because it includes futures that are not being polled.
 fn are_jobs_stalled(masters: &Masters) -> bool {
     let is_awaited = |master: &Arc<dyn Master>| {
-        master.lag(Instant::now()) >= LONG_TIMEOUT / 2
+        master.lag(Instant::now()) > SHORT_TIMEOUT + 2 * master.shortest_round_trip()
             && master.is_catching_up(limit_for_all(masters))
     };
     masters.marker_reads.len() >= MOST_STALLED_JOBS && masters.all.iter().any(is_awaited)
