@@ -1,4 +1,4 @@
-//! The calls that carry out a request, and the option that limits the wait for the lock.
+//! The calls that carry out a request, and the options that limit the wait for the lock.
 
 use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
@@ -67,7 +67,7 @@ impl<K: Kind> Request<K> {
     /// let patient = redlock.lock("report").wait(Duration::from_secs(60));
     /// patient.hold(async |_lease| println!("writing the report")).await?;
     ///
-    /// // One attempt: fails at once if somebody else holds the lock.
+    /// // One attempt, which also fails in a brief outage. `fail_if_busy` outlasts those.
     /// let impatient = redlock.lock("cache").wait(Wait::No);
     /// impatient.hold(async |_lease| println!("refreshing the cache")).await?;
     /// # Ok(())
@@ -79,8 +79,56 @@ impl<K: Kind> Request<K> {
         self
     }
 
+    /// Makes the request fail at once if the lock has a holder. Use this to skip work that somebody
+    /// else is doing. By default, a request waits for the holder.
+    ///
+    /// The request still uses its [`wait`](Self::wait), 15 s by default, to outlast a stall, a
+    /// restart or a failover of the masters. If several clients ask for a free lock meanwhile, one
+    /// of them gets it.
+    ///
+    /// ```no_run
+    /// # async fn send_reminders() {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let request = redlock.lock("reminders").fail_if_busy();
+    /// match request.hold(async |_lease| send_reminders().await).await {
+    ///     Err(error) if error.is_busy() => println!("somebody else is sending them"),
+    ///     result => result?,
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// **Skip the work only if the error [`is_busy`](LockError::is_busy).** After any other error,
+    /// perhaps nobody is doing the work. If the masters stay away, the error is `WaitedTooLong`, and
+    /// its cause is never `Taken`.
+    ///
+    /// **If you await a guard, keep it in a variable.** `if request.await.is_ok()` and
+    /// `let _ = request.await?` drop it at once, so the work runs without the lock.
+    ///
+    /// The option works with every kind of lock. For a job, set it before [`once`](Request::once).
+    /// A lock counts as busy whenever it does for [`try_once`](Self::try_once), and that answer
+    /// takes as many round trips. After a fault it takes one more, which makes sure that the key is
+    /// not from one of the request's own unanswered attempts. Masters that forbid scripts don't
+    /// allow that check.
+    ///
+    /// A client that asks after the holder has finished gets the lock too. That is likely for short
+    /// work after an outage, because clients then retry at different moments. If the work must not
+    /// be repeated, add [`min_hold`](Self::min_hold) or use `once`.
+    ///
+    /// In an outage, the `fail_if_busy` requests of a client take turns, so that together they
+    /// retry about 20 times a second at most. Once a retry gets an answer, all of them go on.
+    /// [`max_outage`](Self::max_outage) and [`retry`](Self::retry) apply as for other requests.
+    #[doc(alias("skip_if_locked", "nonblock", "nowait", "try_lock"))]
+    pub fn fail_if_busy(mut self) -> Self {
+        self.options.fail_if_busy = true;
+        self
+    }
+
     /// Makes one attempt, without waiting for others to release the lock. If several clients ask
     /// for a free lock at the same moment, one client gets the lock.
+    ///
+    /// **The attempt also fails while the masters stall, and for about 11 s after they restart.**
+    /// To skip work only if somebody else has the lock, use [`fail_if_busy`](Self::fail_if_busy).
     ///
     /// ```no_run
     /// # use std::time::Duration;

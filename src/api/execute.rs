@@ -149,9 +149,10 @@ impl<K> Request<K> {
             wait,
             retry,
             max_outage,
+            fail_if_busy,
             ..
         } = self.options;
-        let limits = WaitLimits::new(wait, retry, max_outage)?;
+        let limits = WaitLimits::new(wait, retry, max_outage, fail_if_busy)?;
         Ok(WaitProgress::begin(limits, &self.coordinator))
     }
 

@@ -20,7 +20,7 @@ use crate::settings::{Retry, SurviveFailover, Wait};
 /// Call [`run`](Self::run) or [`run_spawned`](Self::run_spawned) with a *section*, which is the
 /// closure to run under the lock. Or await the request to get a [`Guard`]. The options
 /// [`wait`](Self::wait) and [`retry`](Self::retry) limit how long the request waits for the lock.
-/// [`try_once`](Self::try_once) does not wait.
+/// To skip the work if somebody else has the lock, add [`fail_if_busy`](Self::fail_if_busy).
 ///
 /// # Errors
 ///
@@ -28,7 +28,7 @@ use crate::settings::{Retry, SurviveFailover, Wait};
 ///
 /// | variant of [`LockError`] | when |
 /// |---|---|
-/// | `Taken` | another client holds the lock, and the request does not wait or has no attempt left |
+/// | `Taken` | another client holds the lock, and the request has `fail_if_busy`, does not wait or has no attempt left |
 /// | `NoQuorum` | too few masters can vote, and one of these is true: the request does not wait or has no attempt left; the masters are in quarantine until after the wait; the outage has lasted for [`max_outage`](Self::max_outage); [waiting can't help](LockError::is_permanent) |
 /// | `ValidityUsedUp` | the masters took so long that no more than `min_validity` (by default zero) is left of the lease, and the request does not wait or has no attempt left |
 /// | `WaitedTooLong` | the wait is over. The [cause](LockError::cause) is the last attempt's error. If the wait ended before the masters answered the last attempt, and the lock was busy until then, the cause is `Taken` |
@@ -64,6 +64,7 @@ pub(crate) struct Options {
     pub(crate) wait: Option<Wait>,
     pub(crate) retry: Retry,
     pub(super) max_outage: Option<Duration>,
+    pub(super) fail_if_busy: bool,
     pub(super) auto_extend: bool,
     pub(super) max_hold: Duration,
     /// The heartbeat timeout, or [`Duration::MAX`] if the request needs no heartbeat.
@@ -100,6 +101,7 @@ impl Request {
                 wait: settings.wait,
                 retry: settings.retry,
                 max_outage: None,
+                fail_if_busy: false,
                 auto_extend: false,
                 max_hold: settings.max_hold,
                 heartbeat: Duration::MAX,
@@ -392,7 +394,7 @@ impl<K: Kind> Request<K> {
     /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
     /// // Hosts that start within a minute of the first host find the lock busy, and skip the job.
     /// let request = redlock.lock("cleanup").min_hold(Duration::from_secs(60));
-    /// match request.wait(redquorum::Wait::No).hold(async |_lease| println!("cleaning up")).await {
+    /// match request.fail_if_busy().hold(async |_lease| println!("cleaning up")).await {
     ///     Err(error) if error.is_busy() => println!("another host has the job"),
     ///     result => result?,
     /// }

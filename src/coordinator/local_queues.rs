@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
 use super::local_queue::{Access, Departure, Leftovers, LocalQueue, Task, WakeSource};
-use super::throttle::Throttle;
+use super::throttle::{OutageRetries, Throttle};
 use crate::core::fnv1a;
 use crate::format::permits;
 use crate::format::token::ClientName;
@@ -26,6 +26,7 @@ pub(crate) struct LocalQueues {
     /// Attempts and joins are throttled separately, so that a woken waiter's attempt does not wait
     /// behind the polls of other waiters.
     pub(crate) attempt_throttle: Throttle,
+    pub(crate) outage_retries: OutageRetries,
     pub(crate) join_throttle: Throttle,
     /// How many tasks poll a master.
     pub(crate) pollers: AtomicU32,

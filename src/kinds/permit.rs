@@ -128,8 +128,7 @@ impl Semaphore<'_> {
     /// Whether the request will join the semaphore's queue on a master if this attempt is refused.
     fn will_join_queue(&self, progress: &WaitProgress) -> bool {
         let all = MasterSet::first(self.target.masters.all.len());
-        !progress.limits.has_attempt_limit()
-            && !progress.left().is_zero()
+        progress.may_queue_untried()
             && self
                 .target
                 .masters

@@ -112,7 +112,7 @@ impl PartialLocks<'_> {
                 None => batch_size = MAX_CONCURRENT_ROUNDS.min(2 * batch_size),
                 // A `try_once` request never queues. It retries only in a tie with another request,
                 // or if the attempt decided nothing, as after a broken connection.
-                Some((index, Some(error))) if progress.limits.is_single_attempt() => {
+                Some((index, Some(error))) if progress.limits.never_queues() => {
                     match self.pause_before_tie_retry(index, &error, &mut tie) {
                         Some(pause) => sleep(pause).await,
                         None if undecided

@@ -119,6 +119,10 @@ pub enum Fault {
         /// The server's own words, and the remedy.
         cause: Arc<str>,
     },
+    /// It refused a [`fail_if_busy`](crate::Request::fail_if_busy) request after a fault, but no
+    /// other holder was found. The key goes with its release, or when it expires.
+    #[error("it had a key that no holder was found for, such as that of an unanswered attempt")]
+    Leftover,
 }
 
 /// An error in the configuration of the client or the server. At a client's start, waiting does not

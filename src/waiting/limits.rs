@@ -15,6 +15,8 @@ pub(crate) struct WaitLimits {
     pub(super) max_attempts: Option<u32>,
     /// The request gives up once its attempts have found no quorum for this long.
     pub(super) max_outage: Option<Duration>,
+    /// The request never waits for a holder, but uses its wait to outlast outages.
+    pub(super) fails_if_busy: bool,
     /// The user has set both the number of attempts and the backoff. Such a request is called
     /// *paced*; see `paced.rs`.
     pub(super) is_paced: bool,
@@ -26,11 +28,13 @@ impl WaitLimits {
         wait: Option<Wait>,
         retry: Retry,
         max_outage: Option<Duration>,
+        fail_if_busy: bool,
     ) -> Result<Self, InvalidRequest> {
         Ok(Self {
             wait,
             max_attempts: retry.attempts,
             max_outage,
+            fails_if_busy: fail_if_busy && !is_zero(wait),
             is_paced: retry.is_paced(),
             backoff: retry.backoff()?,
         })
@@ -38,13 +42,18 @@ impl WaitLimits {
 
     /// Whether the request does not wait for a holder.
     pub(crate) fn is_immediate(&self) -> bool {
-        matches!(self.wait, Some(Wait::No | Wait::For(Duration::ZERO)))
+        self.has_no_wait() || self.fails_if_busy
     }
 
-    /// Whether the request never queues, and gives up as soon as an attempt is refused. It may
-    /// still repeat an attempt that did not show whether the lock is free (`undecided.rs`).
-    pub(crate) fn is_single_attempt(&self) -> bool {
-        self.wait == Some(Wait::No)
+    /// Whether the request waits neither for a holder nor through an outage.
+    pub(super) fn has_no_wait(&self) -> bool {
+        is_zero(self.wait)
+    }
+
+    /// Whether the request stays out of all queues, and gives up as soon as it finds the lock busy.
+    /// It may still repeat an attempt that did not show whether the lock is free (`undecided.rs`).
+    pub(crate) fn never_queues(&self) -> bool {
+        self.wait == Some(Wait::No) || self.fails_if_busy
     }
 
     /// Whether the number of attempts is limited.
@@ -62,4 +71,8 @@ impl WaitLimits {
     pub(super) fn jittered_backoff(&self, earlier_failures: u32) -> Duration {
         self.backoff.delay(earlier_failures, random::number())
     }
+}
+
+fn is_zero(wait: Option<Wait>) -> bool {
+    matches!(wait, Some(Wait::No | Wait::For(Duration::ZERO)))
 }

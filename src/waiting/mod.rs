@@ -17,6 +17,7 @@
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `undecided.rs` | retries of a request that does not wait for a holder |
 //! | `recount.rs` | waits for late replies, to tell a busy lock from an outage |
+//! | `leftovers.rs` | keeps a `fail_if_busy` request from taking its own key for a holder |
 //! | `outage.rs` | lets a request with a `max_outage` notice an outage, and give up |
 //! | `marker.rs` | lets a `once` request stop waiting if its job has run |
 //! | `limits.rs` | how long and how often a request may try |
@@ -24,6 +25,7 @@
 
 pub(crate) mod admission;
 mod join;
+mod leftovers;
 mod limits;
 pub(crate) mod marker;
 mod outage;
@@ -100,7 +102,7 @@ pub(crate) async fn acquire<C: Contender>(
     let Target { masters, key, .. } = contender.target();
     admission::enter(masters, progress).await?;
     let (mut place, is_first) = match contender.access() {
-        _ if progress.limits.is_single_attempt() => (None, true),
+        _ if progress.limits.never_queues() => (None, true),
         Access::Exclusive => {
             let (place, is_first) = Place::enter(masters, key, Access::Exclusive, None);
             (Some(place), is_first)
@@ -192,6 +194,7 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     // same pause goes on and no attempt is used up.
     if let Some(pause) = progress.pause()
         && Instant::now() < pause.ends
+        && !progress.limits.never_queues()
     {
         refused.take_if(|error| error.is_busy());
     }
@@ -214,7 +217,11 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
 
         // 2. Give up if the time or the attempts are used up, or if waiting can't help. For
         //    example, waiting can't help if the key holds an application's data, so check the key
-        //    first.
+        //    first. A `fail_if_busy` request leaves this loop after any refusal. In an outage,
+        //    `run_with_restarts` starts it again.
+        if let Some(error) = refused.take_if(|_| progress.limits.fails_if_busy) {
+            return Err(error);
+        }
         if let Some(error) = &*refused
             && !progress.left().is_zero()
             && waiter.take_due_key_check(error)

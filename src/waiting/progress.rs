@@ -7,14 +7,17 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::leftovers::SentTokens;
 use super::limits::WaitLimits;
 use super::outage::OutageLimit;
 use crate::coordinator::events::Event;
 use crate::coordinator::lock_status::LockStatus;
 use crate::coordinator::{Coordinator, Masters};
 use crate::error::{LockError, as_text};
+use crate::format::token::Token;
 use crate::master::Fault;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::log::{log, text};
@@ -65,6 +68,8 @@ struct RetryState {
     met_half_written: bool,
     /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
     last_busy_error: Option<Box<LockError>>,
+    /// Only a `fail_if_busy` request has these.
+    sent_tokens: Option<Box<SentTokens>>,
 }
 
 /// The backoff between two attempts of a *paced* request, which is a request whose number of
@@ -111,14 +116,28 @@ impl WaitProgress {
     /// Calls `run`, which acquires all locks of a request. If `run` has had to give its locks up,
     /// calls `run` again after a jittered backoff. A failed call must release its locks, so that
     /// other clients can try meanwhile.
+    ///
+    /// For a `fail_if_busy` request, each call of `run` is like a `try_once`, and is repeated if it
+    /// meets an outage.
     pub(crate) async fn run_with_restarts<T, F>(&self, run: impl Fn() -> F) -> Result<T, LockError>
     where
         F: Future<Output = Result<T, Failure>>,
     {
         loop {
             match run().await {
-                Ok(held) => return Ok(held),
-                Err(Failure::Final(error)) => return Err(error),
+                Ok(held) => {
+                    self.record_decided();
+                    return Ok(held);
+                }
+                Err(Failure::Final(
+                    error @ (LockError::NoQuorum { .. } | LockError::ValidityUsedUp { .. }),
+                )) if self.limits.fails_if_busy => self.record_refusal(error)?,
+                Err(Failure::Final(error)) => {
+                    if error.is_busy() {
+                        self.record_decided();
+                    }
+                    return Err(error);
+                }
                 Err(Failure::Retry(error)) => self.record_refusal(error)?,
             }
             let delay = match self.pause() {
@@ -126,7 +145,39 @@ impl WaitProgress {
                 None => self.retry_delay(),
             };
             sleep(delay.min(self.left())).await;
+            if self.limits.fails_if_busy && !self.limits.has_attempt_limit() {
+                Box::pin(self.until_turn_to_retry()).await;
+            }
         }
+    }
+
+    /// Takes turns with the other `fail_if_busy` requests of this process, which have no queue that
+    /// would limit their retries in an outage.
+    async fn until_turn_to_retry(&self) {
+        #[cfg(feature = "metrics")]
+        let _waiting_gauge = crate::metrics::GaugeGuard::waiting();
+        let masters = self.coordinator.masters(&Handle::current());
+        let turn = masters.local_queues.outage_retries.until_turn();
+        let _ = timeout(self.left().min(self.outage().left()), turn).await;
+    }
+
+    /// If this `fail_if_busy` request has outlasted an outage, lets the others retry at once.
+    fn record_decided(&self) {
+        if self.limits.fails_if_busy && self.attempts() > 0 {
+            let masters = self.coordinator.masters(&Handle::current());
+            masters.local_queues.outage_retries.wake_all();
+        }
+    }
+
+    /// Records the token of an attempt that has just been sent.
+    pub(crate) fn record_sent(&self, token: &Token) {
+        if self.limits.fails_if_busy {
+            self.with_sent_tokens(|sent| sent.push(token.as_str()));
+        }
+    }
+
+    pub(super) fn with_sent_tokens<T>(&self, access: impl FnOnce(&mut SentTokens) -> T) -> T {
+        access(lock(&self.state).sent_tokens.get_or_insert_default())
     }
 
     /// Counts a refused attempt. Returns an error if the request must give up.
@@ -153,7 +204,7 @@ impl WaitProgress {
         state.min_time_until_quorum = min_time_until_quorum;
         state.is_admitted &= !matches!(refused, LockError::NoQuorum { .. });
         let limits = &self.limits;
-        let is_last = limits.is_single_attempt() || limits.are_used_up_by(state.attempts);
+        let is_last = limits.wait == Some(Wait::No) || limits.are_used_up_by(state.attempts);
         if is_last || refused.is_permanent() {
             return Err(refused);
         }
@@ -258,18 +309,18 @@ impl WaitProgress {
         }
     }
 
-    /// Whether a request for several locks may queue behind earlier waiters without making an
-    /// attempt first. Once its wait is over, it must try the missing locks together: queueing for
-    /// each of them would overrun the wait by a round for each lock.
+    /// Whether the request may queue behind earlier waiters without trying each lock or permit
+    /// first. Once its wait is over, it must try the missing locks together: queueing for each of
+    /// them would overrun the wait by a round for each lock.
     pub(crate) fn may_queue_untried(&self) -> bool {
-        !self.limits.has_attempt_limit() && !self.left().is_zero()
+        !self.limits.has_attempt_limit() && !self.limits.never_queues() && !self.left().is_zero()
     }
 
     /// How long an attempt may wait for the masters' replies: the rest of the request's wait. A
-    /// request that does not wait for a holder gets [`Duration::MAX`] and not zero, because it
-    /// still needs the replies to know whether the lock is free.
+    /// request without a wait gets [`Duration::MAX`] and not zero, because it still needs the
+    /// replies to know whether the lock is free.
     pub(crate) fn attempt_timeout(&self) -> Duration {
-        if self.limits.is_immediate() {
+        if self.limits.has_no_wait() {
             Duration::MAX
         } else {
             self.left()
@@ -278,7 +329,7 @@ impl WaitProgress {
 
     /// How long one more command to the masters may wait for their replies. That is the rest of the
     /// request's wait, but at least `Masters::short_timeout` and at most `Masters::long_timeout`. A
-    /// request that does not wait for a holder gets the long timeout.
+    /// request without a wait gets the long timeout.
     pub(crate) fn round_timeout(&self, masters: &Masters, ttl: Duration) -> Duration {
         let longest = masters.long_timeout(ttl);
         longest

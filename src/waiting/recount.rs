@@ -1,8 +1,7 @@
 //! Waits for late replies to a failed attempt, to tell a busy lock from an outage, and an outage
 //! from a missing permission.
 
-use std::time::Duration;
-
+use super::leftovers;
 use super::progress::WaitProgress;
 use crate::error::LockError;
 use crate::master::Fault;
@@ -15,14 +14,16 @@ use crate::round::replies::Replies;
 /// `claim` is the failed attempt: its key, its token, and the masters' replies so far.
 pub(crate) async fn classify_refusal(
     claim: &mut Claim,
-    refused: LockError,
+    mut refused: LockError,
     progress: &WaitProgress,
 ) -> LockError {
-    if !needs_late_replies(&refused) {
-        return refused;
+    if needs_late_replies(&refused) {
+        refused = Box::pin(recount(claim, refused, progress)).await;
     }
-    let limit = progress.round_timeout(claim.masters(), claim.ttl().as_duration());
-    Box::pin(recount(claim, refused, limit)).await
+    if progress.limits.fails_if_busy {
+        refused = Box::pin(leftovers::rule_out(claim, refused, progress)).await;
+    }
+    refused
 }
 
 /// Whether masters that have not answered yet may change the meaning of this refusal.
@@ -45,11 +46,13 @@ fn needs_late_replies(refused: &LockError) -> bool {
 
 /// Waits for more votes on the failed attempt, and updates the report in `refused`. `claim` holds
 /// that attempt's key and token, and collects the masters' replies. The wait normally ends at most
-/// `limit` after the attempt was sent.
+/// one round timeout after the attempt was sent.
 ///
 /// Turns `Taken` into `NoQuorum` if too few masters have voted. A master that has been silent for
-/// less than `limit` may just be slow, and so counts as a voter here.
-async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> LockError {
+/// less than that timeout may just be slow, and so counts as a voter here. It does not for a
+/// `fail_if_busy` request, which can ask again.
+async fn recount(claim: &mut Claim, mut refused: LockError, progress: &WaitProgress) -> LockError {
+    let limit = progress.round_timeout(claim.masters(), claim.ttl().as_duration());
     let is_taken = refused.is_busy();
     let (LockError::Taken {
         resource,
@@ -94,7 +97,9 @@ async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> 
     }
     *report = takes.explain_quarantine(takes.report(), ttl);
     report.token_hash = token_hash;
-    let is_transient = |fault: &Fault| matches!(fault, Fault::Silent { since } if *since < limit);
+    let is_transient = |fault: &Fault| {
+        !progress.limits.fails_if_busy && matches!(fault, Fault::Silent { since } if *since < limit)
+    };
     if !is_taken || report.has_quorum_despite(needed, is_transient) {
         refused
     } else {

@@ -53,7 +53,7 @@ impl UndecidedRetries {
 
     /// Returns whether to try again, and if so sleeps for a random time first.
     ///
-    /// Retries normally end one timeout (`Masters::long_timeout`, at most the TTL) after the first
+    /// Retries normally end one timeout (the round timeout, at most the TTL) after the first
     /// refusal. There is one exception: an attempt that began within that timeout of the request's
     /// start may be repeated later. Such an early attempt may have failed only because its
     /// connections were already dead.
@@ -66,7 +66,7 @@ impl UndecidedRetries {
         let first_refused_at = *self.first_refused_at.get_or_insert_with(Instant::now);
         let Target { masters, terms, .. } = contender.target();
         let ttl = terms.ttl().as_duration();
-        let limit = masters.long_timeout(ttl).min(ttl);
+        let limit = progress.round_timeout(masters, ttl).min(ttl);
         let (LockError::Taken {
             report, elapsed, ..
         }

@@ -12,6 +12,7 @@ mod busy;
 mod cancellation;
 mod distance;
 mod extremes;
+mod fail_if_busy;
 mod harness;
 mod leaks;
 mod max_outage;

@@ -29,6 +29,7 @@ pub struct Call {
     /// The minimum hold of the other kinds.
     pub any_min_hold: Duration,
     pub max_outage: Option<Duration>,
+    pub fail_if_busy: bool,
     pub heartbeat: Option<Duration>,
     /// The period of a job, or for how long its run is remembered.
     pub span: Option<Duration>,
@@ -49,6 +50,7 @@ impl Call {
             min_hold: DAY,
             any_min_hold: Duration::ZERO,
             max_outage: None,
+            fail_if_busy: false,
             heartbeat: None,
             span: None,
             skew: None,
@@ -129,6 +131,9 @@ impl Call {
         }
         if let Some(longest) = self.max_outage {
             request = request.max_outage(longest);
+        }
+        if self.fail_if_busy {
+            request = request.fail_if_busy();
         }
         if self.auto_extend {
             request = request.auto_extend();
