@@ -90,7 +90,10 @@ impl Job {
         };
         let under_way = UnderWay::begin(world, client);
         let Wish { resource, ttl, .. } = &self.lock;
-        let request = redlock.lock(resource).ttl(*ttl).wait(wait);
+        let mut request = redlock.lock(resource).ttl(*ttl).wait(wait);
+        if self.lock.fail_if_busy {
+            request = request.fail_if_busy();
+        }
         let result = match (self.schedule.clone(), self.lock.kind) {
             (Schedule::Named { name, remember_for }, Kind::Fenced) => {
                 self.run(request.fenced().once(name, remember_for), section)

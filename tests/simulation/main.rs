@@ -154,6 +154,7 @@ const WANTED: &[&str] = &[
     "a process queued",
     "a process woke the next",
     "another server took a master's place",
+    "requests with `fail_if_busy` were answered",
     "several locks were taken",
     "the quarantine refused a vote",
     "there was no quorum",

@@ -19,6 +19,9 @@
 //! - If the request takes several rounds, or is in a tie with `master_timeout` set, the quorum must
 //!   work for 2 T.
 //! - For `once`, the quorum must also work while the request waits for the other masters (S25).
+//!
+//! In a third of the ties, the requests have `fail_if_busy` and a wait instead. Whatever the faults,
+//! these are never all told that the lock is busy (P4).
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -74,6 +77,7 @@ enum Outcome {
     Pending,
     Won,
     AlreadyRan,
+    Busy(String),
     Failed(String),
 }
 
@@ -110,7 +114,7 @@ impl Tie {
         let Wish { kind, ttl, .. } = Wish::any(dice, &world.setting);
         let others = *dice.pick(&[0, 0, 1, 2, 2, 3]);
         let resource = format!("t{client}-{}", now().as_millis());
-        let job = (kind == Kind::Alone && dice.chance(40)).then(|| {
+        let mut job = (kind == Kind::Alone && dice.chance(40)).then(|| {
             if dice.chance(70) {
                 Job::named(resource.clone(), "n".to_owned(), dice, &world.setting)
             } else {
@@ -122,12 +126,14 @@ impl Tie {
                 )
             }
         });
+        let mut plain = Wish::of(resource, kind, ttl);
+        let wish = job.as_mut().map_or(&mut plain, |job| &mut job.lock);
+        let wait = *dice.pick(&[Wait::No, Wait::For(Duration::ZERO), ms(3_000).into()]);
+        wish.fail_if_busy = wait == ms(3_000).into();
         Self {
-            wish: job
-                .as_ref()
-                .map_or(Wish::of(resource, kind, ttl), |job| job.lock.clone()),
+            wish: wish.clone(),
             job,
-            wait: *dice.pick(&[Wait::No, Wait::For(Duration::ZERO)]),
+            wait,
             clients: (0..=others)
                 .map(|next| (client + next) % world.setting.clients)
                 .collect(),
@@ -163,13 +169,18 @@ impl Tie {
                 _ => return,
             }
         } else {
-            let request = redlock.lock(&self.wish.resource).ttl(self.wish.ttl);
+            let mut request = redlock.lock(&self.wish.resource).ttl(self.wish.ttl);
+            if self.wish.fail_if_busy {
+                request = request.fail_if_busy();
+            }
             match self.wish.kind.acquire(request.wait(self.wait)).await {
                 Ok(guard) => return drop(hold(guard.lease()).await),
                 Err(error) => error,
             }
         };
-        if !matches!(error, LockError::Shutdown) {
+        if error.is_busy() {
+            self.end(&world, index, Outcome::Busy(error.to_string()));
+        } else if !matches!(error, LockError::Shutdown) {
             self.end(&world, index, Outcome::Failed(error.to_string()));
         }
     }
@@ -199,6 +210,15 @@ impl Tie {
             ttl,
             ..
         } = &self.wish;
+        if self.wish.fail_if_busy {
+            world.saw("requests with `fail_if_busy` were answered");
+            let is_busy = |attempt: &Attempt| matches!(attempt.outcome, Outcome::Busy(_));
+            if attempts.iter().all(is_busy) {
+                world.breaks(format!(
+                    "P4: nobody got {resource} ({kind:?}), but all found it busy: {attempts:?}"
+                ));
+            }
+        }
         let find_quorum = |exempt: &Exemptions| self.working_quorum(world, ended, exempt);
         if attempts
             .iter()

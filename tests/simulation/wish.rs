@@ -15,6 +15,7 @@ pub(crate) struct Wish {
     /// For how long nobody else gets the lock, even if it is released before.
     pub(crate) min_hold: Duration,
     pub(crate) auto_extend: bool,
+    pub(crate) fail_if_busy: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +87,7 @@ impl Wish {
             ttl,
             min_hold: Duration::ZERO,
             auto_extend: false,
+            fail_if_busy: false,
         }
     }
 }

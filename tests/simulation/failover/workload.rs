@@ -141,7 +141,11 @@ impl Task {
         let redlock = &self.redlock;
         let asked = now();
         let section = |lease| self.section(call, lease, asked, length);
-        let request = redlock.lock(resource);
+        let mut request = redlock.lock(resource);
+        // A quarter of the requests for free locks must outlast the failover with this option.
+        if resource.starts_with('u') && resource.ends_with(['0', '1', '2', '3']) {
+            request = request.fail_if_busy();
+        }
         let held = match call {
             Call::Hold(Kind::Alone) => request.hold(section).await,
             Call::Hold(Kind::Fenced) => request.fenced().hold(section).await,

@@ -110,6 +110,7 @@ impl Worker {
                 Some(Fault::Silent { .. }) => "a silent master was not asked",
                 Some(Fault::Unreachable { .. }) => "a master was not reached",
                 Some(Fault::Broken { .. }) => "a connection broke under a command",
+                Some(Fault::Leftover) => "a refusal was not believed after a fault",
                 Some(Fault::Quarantined { .. }) => "the quarantine refused a vote",
                 Some(Fault::Rejected { cause }) if cause.contains("needs +pttl") => {
                     "an extension was too long to set without comparing"

@@ -152,6 +152,11 @@ impl Worker {
         if let Some(longest) = max_outage {
             request = request.max_outage(longest);
         }
+        // Another quarter wait only through outages. P3 applies to them like to any waiter.
+        let is_planted = self.world.setting.planted != Planted::Nothing;
+        if !is_planted && matches!(wait, Wait::For(wait) if wait.as_millis() % 4 == 3) {
+            request = request.fail_if_busy();
+        }
         let paced = match (wait, self.world.setting.planted) {
             (Wait::For(wait), Planted::Nothing) => Policy::for_wait(wait).zip(Some(now() + wait)),
             _ => None,
