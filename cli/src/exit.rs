@@ -1,14 +1,18 @@
 //! The command's errors and their exit statuses.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use redquorum::{AdminError, ConfigError, LockError};
+use rustix::io::Errno;
 use thiserror::Error;
 
+use crate::quote::quote;
 use crate::resources::Shortage;
 
 /// The section of `--help` on exit statuses.
@@ -22,12 +26,14 @@ Exit status:
   71   a limit on open files, processes or threads is too low; `run` has not started the program
   74   the lock was lost while the program ran, or `max-hold` stopped its extension
   75   the lock is held by someone else, or the job already ran for this name or period
+  78   `status --strict` found a warning that was not accepted
   124  the job was ended at its --time-limit
   126  the program can't be executed
   127  the program was not found";
 
 pub const UNAVAILABLE: u8 = 69;
 pub const TAKEN: u8 = 75;
+pub const UNACCEPTED: u8 = 78;
 
 /// The `reason` in JSON of a job that has no committed marker, and that no other host has just
 /// started.
@@ -48,6 +54,9 @@ pub enum Exit {
     /// The lock's name, and a description of the run.
     #[error("{0:?} has already run {1}, or is running; `redquorum who` shows its marker")]
     AlreadyRan(String, String),
+    /// The same if only a success counts.
+    #[error("{0:?} has already run {1}; `redquorum who` shows its marker")]
+    Done(String, String),
     /// The lock's name, a description of the run, and the label of the host that is running it.
     #[error("{0:?} is running {1} on {2}, and has not succeeded yet")]
     Running(String, String, String),
@@ -63,8 +72,8 @@ pub enum Exit {
     Lost { reason: String, survivors: Vec<Pid> },
     #[error("the job reached its --time-limit of {}, and was ended", humantime::format_duration(*.0))]
     TimeLimit(Duration),
-    #[error("{program}: {error}")]
-    Program { program: String, error: io::Error },
+    #[error("{}: {error}{}", program.display(), program_remedy(program, error))]
+    Program { program: OsString, error: io::Error },
     #[error(transparent)]
     Shortage(#[from] Shortage),
     #[error("received {0} while waiting for the lock")]
@@ -79,7 +88,7 @@ impl Exit {
         if Shortage::explains(&error) {
             return Shortage(error).into();
         }
-        let program = program.to_string_lossy().into_owned();
+        let program = program.to_owned();
         Exit::Program { program, error }
     }
 
@@ -87,7 +96,7 @@ impl Exit {
     /// limit from a program that itself exits with 124.
     pub fn reason(&self) -> Option<&'static str> {
         match self {
-            Exit::AlreadyRan(..) => Some("already_ran"),
+            Exit::AlreadyRan(..) | Exit::Done(..) => Some("already_ran"),
             Exit::Running(..) => Some("running"),
             Exit::Blocked(_) => Some(BLOCKED),
             Exit::TimeLimit(_) => Some("time_limit"),
@@ -105,7 +114,11 @@ impl Exit {
                 _ => UNAVAILABLE,
             },
             Exit::Admin(_) | Exit::Unreadable(_) => UNAVAILABLE,
-            Exit::Nested(_) | Exit::AlreadyRan(..) | Exit::Running(..) | Exit::Blocked(_) => TAKEN,
+            Exit::Nested(_)
+            | Exit::AlreadyRan(..)
+            | Exit::Done(..)
+            | Exit::Running(..)
+            | Exit::Blocked(_) => TAKEN,
             Exit::Shortage(_) => 71,
             Exit::Lost { .. } => 74,
             Exit::TimeLimit(_) => 124,
@@ -130,6 +143,25 @@ pub fn describe(error: &LockError) -> String {
     message
 }
 
+/// What to write instead of something that only a shell can start, as the end of a message.
+fn program_remedy(program: &OsStr, error: &io::Error) -> String {
+    let has_shell_syntax = program
+        .as_bytes()
+        .iter()
+        .any(|byte| b" \t\n;&|<>$".contains(byte));
+    if Errno::from_io_error(error) == Some(Errno::NOEXEC) {
+        // glibc passes such a file to the shell, but musl does not.
+        "; if it is a script, make #!/bin/sh its first line".to_owned()
+    } else if has_shell_syntax && !Path::new(program).exists() {
+        format!(
+            "; a command line needs a shell: -- sh -c {}",
+            quote(program.as_bytes())
+        )
+    } else {
+        String::new()
+    }
+}
+
 fn describe_survivors(survivors: &[Pid]) -> String {
     if survivors.is_empty() {
         return "the program was ended".to_owned();
@@ -139,4 +171,20 @@ fn describe_survivors(survivors: &[Pid]) -> String {
         "the job is still running because it can't be killed (pid {})",
         pids.join(", ")
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only musl returns this error, so the tests of the command can't cause it.
+    #[test]
+    fn a_script_without_an_interpreter_is_told_its_first_line() {
+        let exit = Exit::program("./backup".as_ref(), Errno::NOEXEC.into());
+        assert_eq!(exit.status(), 126);
+        assert!(
+            exit.to_string().ends_with("make #!/bin/sh its first line"),
+            "{exit}"
+        );
+    }
 }

@@ -20,14 +20,14 @@ mod signals;
 mod status;
 mod stderr;
 mod top;
+mod usage;
 mod waiting;
 
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
-use redquorum::Redlock;
+use redquorum::{Config, Redlock};
 
 use crate::exit::Exit;
 use crate::output::Output;
@@ -54,6 +54,10 @@ enum Command {
     /// The lock is extended until the program exits. If the lock is lost or can't be extended, the
     /// program and its descendants get SIGTERM, then SIGKILL.
     ///
+    /// Only the program is locked: in `redquorum run job -- a && b`, your shell runs b after the
+    /// release. Write `redquorum run job -- sh -c 'a && b'`, and the same for pipes and
+    /// redirections.
+    ///
     /// The program gets the lock's name in REDQUORUM_LOCK, the fencing token of an exclusive lock
     /// in REDQUORUM_FENCING_TOKEN, and the number of a permit in REDQUORUM_PERMIT. On masters that
     /// forbid INFO there is no fencing token.
@@ -67,7 +71,8 @@ enum Command {
     ///
     /// The times that it gives are for the library's locks. `run` stops its job when a quarter of
     /// the TTL is left, so it tolerates that much less: 2.5 s by default.
-    Status,
+    #[command(after_long_help = exit::HELP)]
+    Status(status::Status),
     /// Show who holds a lock or its permits, and the markers of its --once and --once-per runs.
     Who(locks::Who),
     /// List the locks that are held.
@@ -103,15 +108,17 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::try_parse()
-        .unwrap_or_else(|error| without_urls(without_hidden_subcommands(error)).exit());
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| usage::explain(error).exit());
     arguments.output.start_log();
     let status = arguments.execute().unwrap_or_else(|exit| {
         if !matches!(&arguments.command, Command::Run(run) if run.is_hidden_by_quiet(&exit)) {
             let output = arguments.output;
             output.message_with_reason("error", &exit, exit.reason());
         }
-        exit.status()
+        match &arguments.command {
+            Command::Run(run) => run.status_of(&exit),
+            _ => exit.status(),
+        }
     });
     stderr::finish();
     ExitCode::from(status)
@@ -126,7 +133,11 @@ impl Arguments {
                 output.start_queue().map_err(Shortage)?;
                 block_on(async { run.run(&settings.config(output)?, settings, output).await })
             }
-            Command::Status => block_on(async { status::show(&self.client()?, output).await }),
+            Command::Status(flags) => block_on(async {
+                let config = settings.config(output)?;
+                let accepted = settings.accepted_risks();
+                status::show(flags, &client(&config)?, &config, &accepted, output).await
+            }),
             Command::Who(who) => {
                 block_on(async { who.run(&self.client()?, settings, output).await })
             }
@@ -157,11 +168,14 @@ impl Arguments {
     }
 
     fn client(&self) -> Result<Redlock, Exit> {
-        let config = self.settings.config(self.output)?;
-        let redlock = config.builder().build()?;
-        resources::check_for_client(&redlock, &config)?;
-        Ok(redlock)
+        client(&self.settings.config(self.output)?)
     }
+}
+
+fn client(config: &Config) -> Result<Redlock, Exit> {
+    let redlock = config.builder().build()?;
+    resources::check_for_client(&redlock, config)?;
+    Ok(redlock)
 }
 
 /// Runs the command on the main thread. Linux sends a child its parent-death signal when the thread
@@ -176,39 +190,4 @@ fn block_on(command: impl Future<Output = Result<u8, Exit>>) -> Result<u8, Exit>
     // Dropping the runtime would wait for a DNS lookup or a file read that hangs.
     runtime.shutdown_background();
     output
-}
-
-/// clap lists hidden subcommands too, if none is given.
-fn without_hidden_subcommands(mut error: clap::Error) -> clap::Error {
-    if error.kind() == ErrorKind::MissingSubcommand {
-        let command = Arguments::command();
-        let shown = command
-            .get_subcommands()
-            .filter(|command| !command.is_hide_set());
-        let names = shown.map(|command| command.get_name().to_owned());
-        error.insert(
-            ContextKind::ValidSubcommand,
-            ContextValue::Strings(names.collect()),
-        );
-    }
-    error
-}
-
-/// clap quotes a stray argument. After `--masters URL URL` that would print a password.
-fn without_urls(mut error: clap::Error) -> clap::Error {
-    for kind in [
-        ContextKind::InvalidArg,
-        ContextKind::InvalidSubcommand,
-        ContextKind::InvalidValue,
-    ] {
-        if matches!(error.get(kind), Some(ContextValue::String(text)) if text.contains("://")) {
-            error.insert(kind, ContextValue::String("<URL>".to_owned()));
-            let tip = "pass all URLs in one argument: --masters URL,URL,URL";
-            error.insert(
-                ContextKind::Suggested,
-                ContextValue::StyledStrs(vec![tip.into()]),
-            );
-        }
-    }
-    error
 }

@@ -1,7 +1,9 @@
-//! The standing risks that `run` warns of, and which of them the user has accepted.
+//! The standing risks that `run` and `status` warn of, and which of them the user has accepted.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+
+use redquorum::events::Topic;
 
 use crate::output::Output;
 
@@ -13,28 +15,77 @@ pub enum Risk {
     Calendar,
     /// A master can evict keys.
     Eviction,
+    /// A master may be unable to restart once a lock has expired.
+    Expiry,
+    /// An old primary may go on granting locks after a failover.
+    Failover,
     /// A master's restart or failover can go unnoticed.
     Identity,
+    /// A master's certificate is not verified.
+    Insecure,
+    /// All other clients have other key prefixes.
+    KeyPrefix,
+    /// A slow holder can share its lock after a restart.
+    MaxPause,
+    /// Any holder can share its lock after a restart.
+    NoQuarantine,
+    /// A master forbids what some features need.
+    Permissions,
     /// The masters may forget a run in a restart or a crash.
     Persistence,
+    /// Too few sentinels are known to work.
+    Sentinels,
 }
 
 impl Risk {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 13] = [
         Self::Atomicity,
         Self::Calendar,
         Self::Eviction,
+        Self::Expiry,
+        Self::Failover,
         Self::Identity,
+        Self::Insecure,
+        Self::KeyPrefix,
+        Self::MaxPause,
+        Self::NoQuarantine,
+        Self::Permissions,
         Self::Persistence,
+        Self::Sentinels,
     ];
 
-    fn name(self) -> &'static str {
+    /// The risk that a warning on this topic is about. `None` if it can't be accepted.
+    pub fn of(topic: Topic) -> Option<Self> {
+        Some(match topic {
+            Topic::Atomicity => Self::Atomicity,
+            Topic::Eviction | Topic::Policy => Self::Eviction,
+            Topic::Expiry => Self::Expiry,
+            Topic::Failover => Self::Failover,
+            Topic::Identity => Self::Identity,
+            Topic::Insecure => Self::Insecure,
+            Topic::KeyPrefix => Self::KeyPrefix,
+            Topic::MaxPause => Self::MaxPause,
+            Topic::Permissions | Topic::Waking => Self::Permissions,
+            Topic::Sentinels => Self::Sentinels,
+            Topic::Renewal => return None,
+        })
+    }
+
+    pub fn name(self) -> &'static str {
         match self {
             Self::Atomicity => "atomicity",
             Self::Calendar => "calendar",
             Self::Eviction => "eviction",
+            Self::Expiry => "expiry",
+            Self::Failover => "failover",
             Self::Identity => "identity",
+            Self::Insecure => "insecure",
+            Self::KeyPrefix => "key-prefix",
+            Self::MaxPause => "max-pause",
+            Self::NoQuarantine => "no-quarantine",
+            Self::Permissions => "permissions",
             Self::Persistence => "persistence",
+            Self::Sentinels => "sentinels",
         }
     }
 
@@ -48,7 +99,7 @@ impl Risk {
     }
 }
 
-/// The risks that get no warning.
+/// The risks that `run` does not warn of, and that don't fail `status --strict`.
 #[derive(Clone, Default)]
 pub struct AcceptedRisks(BTreeSet<Risk>);
 

@@ -17,27 +17,30 @@ use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
 use crate::resources::{self, Shortage};
 use crate::risk::{AcceptedRisks, Risk};
-use crate::settings::{Settings, duration, limit, time_limit};
+use crate::settings::{DEFAULT_TTL, Settings, duration, time_limit, wait_limit};
 use crate::signals::Signals;
 use crate::stderr;
 use crate::waiting::{self, WantedLock};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The library's default.
-const DEFAULT_TTL: Duration = Duration::from_secs(10);
-
 /// How long the exit waits for a quorum to confirm the releases.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub struct Run {
-    /// Name of the lock.
+    /// Name of the lock. One that looks like a path is only a name: no file is used.
     name: String,
-    /// How long to wait for the lock, such as 0s, 30s or 5m. Default: `wait` in the config file, or
-    /// forever.
-    #[arg(long, short, value_name = "DURATION", value_parser = limit)]
+    /// How long to wait for the lock, such as 30s or 5m; a plain number is seconds. Default: `wait`
+    /// in the config file, or forever.
+    #[arg(long, short, alias = "timeout", value_name = "DURATION", value_parser = wait_limit)]
     wait: Option<Duration>,
+    /// Exit with N wherever the command itself would exit with 75.
+    ///
+    /// That includes a job which is still running on another host. To tell that from a job which is
+    /// done, use --done-exit-code.
+    #[arg(long, short = 'E', value_name = "N")]
+    conflict_exit_code: Option<u8>,
     /// How long the lock outlives a crash of this host. Default: `ttl` in the config file, or 10s.
     ///
     /// A long job needs no long TTL: the lock is extended while it runs, and --time-limit limits
@@ -64,8 +67,15 @@ pub struct Run {
     #[command(flatten)]
     once: OnceFlags,
     /// Acquire a read lock: other --shared holders may run at the same time.
-    #[arg(long, conflicts_with_all = ["permits", "min_hold"])]
+    #[arg(long, short, conflicts_with_all = ["permits", "min_hold"])]
     shared: bool,
+    /// As for flock(1), this is the default.
+    #[arg(long = "exclusive", short = 'x', short_alias = 'e', hide = true)]
+    #[arg(conflicts_with_all = ["shared", "permits"])]
+    _exclusive: bool,
+    /// An option of flock(1) that is always on: no process inherits the lock.
+    #[arg(long = "close", short = 'o', hide = true)]
+    _close: bool,
     /// Allow up to N concurrent holders (a semaphore).
     #[arg(long, value_name = "N")]
     permits: Option<usize>,
@@ -79,7 +89,7 @@ pub struct Run {
     /// these too.
     #[arg(long, short)]
     quiet: bool,
-    /// The program and its arguments.
+    /// The program and its arguments. For a command line, write: -- sh -c 'a && b'
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     program: Vec<OsString>,
 }
@@ -127,6 +137,12 @@ impl Run {
                 () = wanted.until_deadlocked() => Exit::Nested(self.name.clone()),
                 signal = signals.next_fatal() => Exit::Signal(signal),
             }),
+            (held, _) => held,
+        };
+        let held = match (held, once) {
+            (Err(done @ Exit::Done(..)), Some(once)) => {
+                once.confirm_done(&redlock).await.and(Err(done))
+            }
             (held, _) => held,
         };
         let is_held = held.is_ok();
@@ -195,6 +211,16 @@ impl Run {
                 accepted.warn(risk, text, output);
             }
         }
+    }
+
+    /// The exit status for this error, unless a flag has chosen another.
+    pub fn status_of(&self, exit: &Exit) -> u8 {
+        let chosen = match exit {
+            Exit::Done(..) => self.once.done_exit_code.or(self.conflict_exit_code),
+            _ if exit.status() == TAKEN => self.conflict_exit_code,
+            _ => None,
+        };
+        chosen.unwrap_or(exit.status())
     }
 
     /// Whether `--quiet` hides this error.

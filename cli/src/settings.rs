@@ -17,6 +17,9 @@ use crate::output::Output;
 use crate::quote::quote;
 use crate::risk::AcceptedRisks;
 
+/// The library's default.
+pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
 // Paths are `OsString`s because clap refuses an empty `PathBuf`, and an empty variable must count
 // as unset.
 #[derive(Args)]
@@ -91,16 +94,20 @@ pub struct Settings {
     // Not clap's `env`: an empty flag means no prefix, and an empty variable counts as unset.
     #[arg(long, global = true, value_name = "PREFIX")]
     key_prefix: Option<String>,
+    /// The longest TTL of any client. A master that restarts grants no lock for this long, so all
+    /// clients need the same value. Default: the TTL.
+    #[arg(long, global = true, value_name = "DURATION", env = "REDQUORUM_MAX_TTL", value_parser = optional_duration)]
+    max_ttl: Option<OptionalDuration>,
     /// Let a master vote at most this long after a restart or failover. A holder that takes longer
     /// to reach it may then share its lock.
     #[arg(long, global = true, value_name = "DURATION", env = "REDQUORUM_MAX_PAUSE", value_parser = optional_limit)]
-    max_pause: Option<OptionalLimit>,
+    max_pause: Option<OptionalDuration>,
     /// Let masters vote right after they start. For tests only: a restart can then give a lock two
     /// holders.
     #[arg(long, global = true)]
     no_quarantine: bool,
-    /// Comma-separated risks that `run` should not warn of: atomicity, calendar, eviction,
-    /// identity, persistence. `status` still shows those of the masters.
+    /// Comma-separated risks that `run` should not warn of, and `status --strict` should not fail
+    /// on. Both print the name of each risk that they find. `status` still shows the warning.
     #[arg(long, global = true, value_name = "RISKS", value_parser = AcceptedRisks::parse)]
     #[arg(env = "REDQUORUM_ACCEPT_RISK", help_heading = "Output")]
     accept_risk: Vec<AcceptedRisks>,
@@ -140,6 +147,11 @@ impl Settings {
         config.key_prefix = self.key_prefix()?.or(config.key_prefix);
         self.prefix_in_effect
             .get_or_init(|| config.key_prefix.clone().unwrap_or_default());
+        config.max_ttl = self.max_ttl.flatten().or(config.max_ttl);
+        // The library refuses a TTL above `max_ttl`, even its own default.
+        config.ttl = config
+            .ttl
+            .or(config.max_ttl.filter(|ttl| *ttl < DEFAULT_TTL));
         config.max_pause = self.max_pause.flatten().or(config.max_pause);
         if self.no_quarantine {
             config.restart_quarantine = Some(false);
@@ -259,11 +271,25 @@ pub fn limit(text: &str) -> Result<Duration, String> {
     parse_as_setting("wait", text, |config| config.wait)
 }
 
+/// A [`limit`], or a plain number of seconds as for flock(1).
+pub fn wait_limit(text: &str) -> Result<Duration, String> {
+    let seconds = text.parse().ok();
+    let seconds = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    seconds.map_or_else(|| limit(text), Ok)
+}
+
 /// An alias, because clap gives `Option<Option<_>>` a meaning of its own.
-type OptionalLimit = Option<Duration>;
+type OptionalDuration = Option<Duration>;
+
+/// A [`duration`], or `None` for an empty variable.
+fn optional_duration(text: &str) -> Result<OptionalDuration, String> {
+    (!text.trim().is_empty())
+        .then(|| duration(text))
+        .transpose()
+}
 
 /// A [`limit`], or `None` for an empty variable.
-fn optional_limit(text: &str) -> Result<OptionalLimit, String> {
+fn optional_limit(text: &str) -> Result<OptionalDuration, String> {
     (!text.trim().is_empty()).then(|| limit(text)).transpose()
 }
 

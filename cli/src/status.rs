@@ -3,14 +3,72 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use clap::Args;
 use redquorum::clients::{ClientGroup, Clients};
-use redquorum::{Forecast, Incident, MarkerIncident, MasterState, Redlock};
+use redquorum::events::Warning;
+use redquorum::{Config, Forecast, Incident, MarkerIncident, MasterState, Redlock};
 use serde_json::{Value, json};
 
-use crate::exit::{Exit, UNAVAILABLE};
+use crate::exit::{Exit, UNACCEPTED, UNAVAILABLE};
 use crate::output::Output;
+use crate::risk::{AcceptedRisks, Risk};
 
-pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
+const NO_QUARANTINE: &str = "the quarantine is off, so a restart can give a lock two holders: \
+    remove --no-quarantine and `restart-quarantine = false`";
+
+#[derive(Args)]
+pub struct Status {
+    /// Exit with 78 if there is a warning that --accept-risk does not accept, or if the quarantine
+    /// is off.
+    ///
+    /// Each such warning is repeated on stderr, with the name that accepts it. Clients that
+    /// disagree, and other plain mistakes, can't be accepted.
+    #[arg(long)]
+    strict: bool,
+}
+
+/// A warning that fails `--strict`.
+struct Unaccepted {
+    /// `None` for a mistake that can't be accepted.
+    risk: Option<Risk>,
+    text: String,
+}
+
+impl Unaccepted {
+    fn among(warnings: &[Warning], config: &Config, accepted: &AcceptedRisks) -> Vec<Self> {
+        let mut all = Vec::from_iter(warnings.iter().map(|warning| Self {
+            risk: warning.topic.and_then(Risk::of),
+            text: warning.text.clone(),
+        }));
+        if config.restart_quarantine == Some(false) {
+            all.push(Self {
+                risk: Some(Risk::NoQuarantine),
+                text: NO_QUARANTINE.to_owned(),
+            });
+        }
+        all.retain(|warning| !warning.risk.is_some_and(|risk| accepted.contains(risk)));
+        all
+    }
+
+    fn json(&self) -> Value {
+        json!({ "risk": self.risk.map(Risk::name), "warning": self.text })
+    }
+
+    fn print(&self, accepted: &AcceptedRisks, output: Output) {
+        match self.risk {
+            Some(risk) => accepted.warn(risk, &self.text, output),
+            None => output.notice(format!("mistake, which can't be accepted: {}", self.text)),
+        }
+    }
+}
+
+pub async fn show(
+    flags: &Status,
+    redlock: &Redlock,
+    config: &Config,
+    accepted: &AcceptedRisks,
+    output: Output,
+) -> Result<u8, Exit> {
     let states = redlock.masters().await;
     // Afterwards, so that a long list does not count as a master's latency.
     let clients = redlock.clients().await;
@@ -18,6 +76,8 @@ pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
     let faults: Vec<_> = faults
         .map(|(master, fault)| format!("{master}: {fault}"))
         .collect();
+    let warnings = [states.warnings_with_topics(), clients.warnings.clone()].concat();
+    let unaccepted = Unaccepted::among(&warnings, config, accepted);
     let json = json!({
         "clients": clients.groups.iter().map(group_json).collect::<Value>(),
         "clients_faults": faults,
@@ -28,15 +88,25 @@ pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
         "runbook": states.runbook(),
         "survives": forecasts_json(Incident::ALL, |incident| states.forecast(incident)),
         "tolerance": states.tolerance(),
+        "unaccepted": unaccepted.iter().map(Unaccepted::json).collect::<Value>(),
         "unknown_connections": clients.unknown_connections,
-        "warnings": ([states.warnings(), clients.warnings.clone()].concat()),
+        "warnings": warnings.iter().map(Warning::to_string).collect::<Value>(),
     });
     let mut lines: Vec<_> = states.to_string().lines().map(str::to_owned).collect();
     // The summary stays the last line.
     let summary = lines.pop();
     lines.extend(describe_clients(&clients, states.masters().len()));
     output.result(json, lines.into_iter().chain(summary))?;
-    Ok(if states.has_quorum() { 0 } else { UNAVAILABLE })
+    let mut status = 0;
+    for warning in unaccepted.iter().filter(|_| flags.strict) {
+        warning.print(accepted, output);
+        status = UNACCEPTED;
+    }
+    Ok(if states.has_quorum() {
+        status
+    } else {
+        UNAVAILABLE
+    })
 }
 
 fn describe_clients(clients: &Clients, masters: usize) -> Vec<String> {

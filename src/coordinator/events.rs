@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::error::LockError;
-pub use crate::master::Topic;
 use crate::master::WarningCallback;
+pub use crate::master::{Topic, Warning};
 
 /// What the library has just found out.
 #[derive(Clone, Copy, Debug)]

@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::master::Fault;
 use crate::master::read::{ClientList, ListedConnection};
-use crate::settings::shared::ConnectionName;
+use crate::master::{Fault, Topic, Warning};
 pub use crate::settings::shared::SharedSettings;
+use crate::settings::shared::{ConnectionName, UNSET};
 
 /// A list of names is cut to this many.
 const NAMES_SHOWN: usize = 3;
@@ -27,7 +27,7 @@ pub struct Clients {
     pub faults: Vec<(Arc<str>, Fault)>,
     /// Warnings that name the clients whose locks don't exclude each other, and the setting at
     /// fault.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
 /// The processes that have the same release and settings.
@@ -134,26 +134,25 @@ fn merged_and_sorted(groups: impl Iterator<Item = ClientGroup>) -> Vec<ClientGro
 
 /// Compares each group with the larger ones of its key prefix, up to the first that it disagrees
 /// with. The asking client counts as the smallest. Different prefixes may be different services'.
-fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> Vec<String> {
-    let disagreement = |group: &ClientGroup, larger: &[ClientGroup]| {
-        larger.iter().find_map(|other| {
-            let differences = group.differences(other, can_fail_over).join("; ");
-            let who = if group.processes == other.processes {
-                format!("two Redlocks in {}", group.owners())
-            } else {
-                format!("{} and {}", group.owners(), other.owners())
-            };
-            (!differences.is_empty()).then(|| format!("{who} disagree: {differences}"))
-        })
+fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> Vec<Warning> {
+    let disagreement = |group: &ClientGroup, other: &ClientGroup| {
+        let differences = group.differences(other, can_fail_over).join("; ");
+        let who = if group.processes == other.processes {
+            format!("two Redlocks in {}", group.owners())
+        } else {
+            format!("{} and {}", group.owners(), other.owners())
+        };
+        (!differences.is_empty()).then(|| format!("{who} disagree: {differences}"))
     };
     let mut warnings = Vec::new();
     for service in groups.chunk_by(|one, next| one.settings.key_prefix == next.settings.key_prefix)
     {
         let known_warnings = warnings.len();
         for (rank, group) in service.iter().enumerate() {
-            let found = disagreement(group, &service[..rank]);
-            warnings
-                .extend(found.map(|text| format!("a lock can get two holders, because {text}")));
+            warnings.extend(service[..rank].iter().find_map(|larger| {
+                let text = disagreement(group, larger)?;
+                Some(format!("a lock can get two holders, because {text}"))
+            }));
         }
         if service[0].has_same_prefix {
             // A group that differs from the largest has been named already.
@@ -162,22 +161,49 @@ fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> V
             } else {
                 service.len()
             };
-            let found = disagreement(own, &service[..compared]);
-            warnings.extend(
-                found.map(|text| {
-                    format!("`redquorum run` needs the services' settings, but {text}")
-                }),
-            );
+            warnings.extend(service[..compared].iter().find_map(|other| {
+                let text = disagreement(own, other)?;
+                let remedy = how_to_agree(&own.settings, &other.settings).unwrap_or_default();
+                Some(format!(
+                    "`redquorum run` needs the services' settings, but {text}{remedy}"
+                ))
+            }));
         }
     }
+    let mut warnings = Vec::from_iter(warnings.into_iter().map(Warning::mistake));
     if groups.first().is_some_and(|group| !group.has_same_prefix) {
-        warnings.push(format!(
+        let text = format!(
             "no known client has the key prefix \"{}\": if this command is to exclude one of them, \
              correct its key-prefix",
             own.settings.key_prefix
-        ));
+        );
+        warnings.push(Warning::new(Topic::KeyPrefix, text));
     }
     warnings
+}
+
+/// Names the settings behind two different values. The quarantine results from three settings.
+fn describe_difference(setting: &str, one: &str, other: &str) -> String {
+    match (setting, one, other) {
+        ("quarantine", "off", _) => "restart_quarantine is off and on".to_owned(),
+        ("quarantine", _, "off") => "restart_quarantine is on and off".to_owned(),
+        ("quarantine", ..) => format!("max_ttl (or else ttl) is {one} and {other}"),
+        _ => format!("{setting} is {one} and {other}"),
+    }
+}
+
+/// The flags that give the command a service's quarantine, as the end of a warning.
+fn how_to_agree(own: &SharedSettings, service: &SharedSettings) -> Option<String> {
+    let values = own.compared(false).zip(service.compared(false));
+    let flags = values.filter_map(|((setting, own), (_, wanted))| match (setting, wanted) {
+        _ if own == wanted || own == "off" || wanted == "off" => None,
+        ("quarantine", _) => Some(format!("--max-ttl {wanted}")),
+        ("max_pause", UNSET) => Some("--max-pause forever".to_owned()),
+        ("max_pause", _) => Some(format!("--max-pause {wanted}")),
+        _ => None,
+    });
+    let flags = Vec::from_iter(flags).join(" ");
+    (!flags.is_empty()).then(|| format!(" (use {flags}, or set the same in the config file)"))
 }
 
 impl ClientGroup {
@@ -223,7 +249,7 @@ impl ClientGroup {
         let theirs = other.settings.compared(can_fail_over);
         for ((setting, one), (_, other)) in self.settings.compared(can_fail_over).zip(theirs) {
             if one != other {
-                differences.push(format!("{setting} is {one} and {other}"));
+                differences.push(describe_difference(setting, one, other));
             }
         }
         let databases = self.databases.iter();

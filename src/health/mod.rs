@@ -11,7 +11,7 @@ use std::fmt;
 pub(crate) use self::forecast::ForecastSettings;
 pub use self::forecast::{Forecast, Incident, Survives};
 pub use self::persistence::MarkerIncident;
-use crate::master::MasterState;
+use crate::master::{MasterState, Topic, Warning};
 
 /// The current state of all masters, in the configured order. `Display` prints a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,10 +88,19 @@ impl MasterStates {
     /// address, the slots to move if a cluster node has several votes, and the risks of
     /// [`max_pause`](crate::Builder::max_pause). The wording may change.
     pub fn warnings(&self) -> Vec<String> {
+        let warnings = self.warnings_with_topics().into_iter();
+        warnings.map(|warning| warning.text).collect()
+    }
+
+    /// For the command: the [warnings](Self::warnings), and what each is about.
+    #[doc(hidden)]
+    pub fn warnings_with_topics(&self) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for master in &self.masters {
-            let own = master.warnings.iter();
-            warnings.extend(own.map(|warning| format!("{}: {warning}", master.address)));
+            warnings.extend(master.warnings.iter().map(|warning| Warning {
+                topic: master.topics.get(warning).copied(),
+                text: format!("{}: {warning}", master.address),
+            }));
         }
         for (server, masters) in self.by_server() {
             let slots: Vec<_> = masters
@@ -101,12 +110,17 @@ impl MasterStates {
             if slots.len() > 1 {
                 let votes = slots.len();
                 let extra = slots[1..].join(" and ");
-                warnings.push(format!("{server} has {votes} votes, which fail together: move {extra}, so that each voter slot has its own shard"));
+                warnings.push(Warning::mistake(format!(
+                    "{server} has {votes} votes, which fail together: move {extra}, so that each \
+                     voter slot has its own shard"
+                )));
             }
         }
-        warnings.extend(self.settings.max_pause_warning());
+        let max_pause = self.settings.max_pause_warning();
+        warnings.extend(max_pause.map(|text| Warning::new(Topic::MaxPause, text)));
         for master in &self.masters {
-            warnings.extend(self.settings.proxy_warning(master));
+            let proxy = self.settings.proxy_warning(master);
+            warnings.extend(proxy.map(|text| Warning::new(Topic::Failover, text)));
         }
         warnings
     }

@@ -46,8 +46,8 @@ pub(crate) use state::{ClusterSetup, Persistence, Setup};
 pub(crate) use unconfirmed::{
     Confirmations, ConnectionId, RecentReleases, UnconfirmedRelease, UnconfirmedReleases,
 };
-pub use warning::Topic;
 pub(crate) use warning::WarningCallback;
+pub use warning::{Topic, Warning};
 
 /// One of the N independent masters.
 pub(crate) trait Master: Send + Sync {

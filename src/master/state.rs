@@ -1,9 +1,10 @@
 //! The facts that a health check finds out about one master. `health/` draws conclusions from them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Fault, Mistake};
+use super::{Fault, Mistake, Topic};
 use crate::core::Overlaps;
 
 /// The current state of one master.
@@ -32,6 +33,8 @@ pub struct MasterState {
     /// What needs attention although it costs no vote, such as an eviction policy or a server that
     /// can't be identified.
     pub warnings: Vec<Arc<str>>,
+    /// The topic of each warning that has one.
+    pub(crate) topics: BTreeMap<Arc<str>, Topic>,
     /// How the master's servers are configured. `None` if the master has a fault other than a
     /// quarantine.
     pub(crate) setup: Option<Setup>,
@@ -77,10 +80,17 @@ impl MasterState {
             server: None,
             slot: None,
             warnings: Vec::new(),
+            topics: BTreeMap::new(),
             setup: None,
             faulty_setup: None,
             mistake: None,
         }
+    }
+
+    pub(crate) fn warn(&mut self, topic: Topic, warning: impl Into<Arc<str>>) {
+        let warning = warning.into();
+        self.topics.insert(warning.clone(), topic);
+        self.warnings.push(warning);
     }
 
     /// Returns the less healthy of the states of two connections to one master. Both matter: locks

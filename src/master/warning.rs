@@ -7,7 +7,33 @@ use std::sync::Arc;
 /// thread, and must not block.
 pub(crate) type WarningCallback = Arc<dyn Fn(&str, Topic, &str) + Send + Sync>;
 
-/// What a warning about a master is about.
+/// A warning of the health report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// `None` for a mistake that nobody would make on purpose.
+    pub topic: Option<Topic>,
+    /// The warning, with its remedy.
+    pub text: String,
+}
+
+impl Warning {
+    pub(crate) fn new(topic: Topic, text: String) -> Self {
+        let topic = Some(topic);
+        Self { topic, text }
+    }
+
+    pub(crate) fn mistake(text: String) -> Self {
+        Self { topic: None, text }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// What a warning is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Topic {
     /// The server may not run scripts atomically, or its `SET NX` ignores other types.
@@ -16,8 +42,16 @@ pub enum Topic {
     Eviction,
     /// The server stores an expired key with a command that it can't load.
     Expiry,
+    /// The old primary may go on granting locks after a failover.
+    Failover,
     /// A restart or a failover can go unnoticed.
     Identity,
+    /// The server's certificate is not verified.
+    Insecure,
+    /// All other clients have other key prefixes.
+    KeyPrefix,
+    /// `max_pause` shortens the quarantine.
+    MaxPause,
     /// The server's ACL has refused a command.
     Permissions,
     /// The server's `maxmemory-policy` would evict locks if it had a memory limit.

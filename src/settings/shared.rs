@@ -15,7 +15,7 @@ const LIBRARY: &str = "redquorum/";
 const LONGEST_VALUE: usize = 64;
 
 /// The value of a setting that is off, or at its default. Names leave it out.
-const UNSET: &str = "unset";
+pub(crate) const UNSET: &str = "unset";
 
 /// One master, as a client's configuration names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -28,6 +28,10 @@ pub fn tagged(owner: Option<String>, marker: &[u8], requested: Duration) -> Stri
     owner + &tag
 }
 
+pub fn is_tagged(label: &str) -> bool {
+    parse(label).is_some()
+}
+
 pub fn untagged(label: &str) -> &str {
     parse(label).map_or(label, |(owner, ..)| owner)
 }

@@ -1,6 +1,7 @@
 //! `run --once` and `run --once-per`.
 
 pub mod blocked;
+mod done;
 pub mod label;
 mod persistence;
 mod started;
@@ -52,6 +53,13 @@ pub struct OnceFlags {
     /// be safe to repeat.
     #[arg(long, requires = "schedule", conflicts_with_all = CONFLICTING_FLAGS)]
     until_success: bool,
+    /// With --until-success, exit with N instead of 75 if the job has already succeeded, such as 0
+    /// in an init container.
+    ///
+    /// Every host must use --until-success. A run without it is recorded before it starts, and may
+    /// still be running or have failed, so its record gives 75 and an error.
+    #[arg(long, value_name = "N", requires = "until_success", conflicts_with_all = CONFLICTING_FLAGS)]
+    pub done_exit_code: Option<u8>,
 }
 
 #[derive(Clone, Copy)]
@@ -166,7 +174,12 @@ impl<'a> OnceJob<'a> {
     }
 
     fn already_ran(&self) -> Exit {
-        Exit::AlreadyRan(self.lock.to_owned(), self.describe_run())
+        let (lock, run) = (self.lock.to_owned(), self.describe_run());
+        if self.flags.until_success {
+            Exit::Done(lock, run)
+        } else {
+            Exit::AlreadyRan(lock, run)
+        }
     }
 }
 

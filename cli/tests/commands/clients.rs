@@ -110,11 +110,17 @@ async fn status_names_the_process_and_the_setting_that_differ() {
             service("web-3").masters(other_database),
             "database is 1 and 0",
         ),
-        (odd.clone().ttl(minute), "quarantine is 60s and 10s"),
-        (odd.clone().max_ttl(minute), "quarantine is 60s and 10s"),
+        (
+            odd.clone().ttl(minute),
+            "max_ttl (or else ttl) is 60s and 10s",
+        ),
+        (
+            odd.clone().max_ttl(minute),
+            "max_ttl (or else ttl) is 60s and 10s",
+        ),
         (
             odd.clone().restart_quarantine(false),
-            "quarantine is off and 10s",
+            "restart_quarantine is off and on",
         ),
         (
             odd.clone().max_pause(minute / 40),
@@ -275,9 +281,11 @@ async fn a_command_with_other_settings_still_finds_the_process_that_differs() {
         connect(with("web-2").max_ttl(minute)).await,
         connect(with("web-3")).await,
     ];
-    let odd = format!("{TWO_HOLDERS} web-3 and web-1, web-2 disagree: quarantine is 10s and 60s");
+    let odd = format!(
+        "{TWO_HOLDERS} web-3 and web-1, web-2 disagree: max_ttl (or else ttl) is 10s and 60s"
+    );
     let own = "`redquorum run` needs the services' settings, but this command and web-1, web-2 disagree: \
-               quarantine is 10s and 60s";
+               max_ttl (or else ttl) is 10s and 60s (use --max-ttl 60s, or set the same in the config file)";
     assert_eq!(warnings(&clients(&host).await), [&odd, own]);
     host.write("config.toml", format!("masters = {:?}", fleet.urls()));
     assert_eq!(warnings(&clients(&host).await)[0], odd);
@@ -293,7 +301,7 @@ async fn two_redlocks_of_one_process_are_compared() {
         connect(builder).await,
     ];
     let expected =
-        format!("{TWO_HOLDERS} two Redlocks in web-1 disagree: quarantine is off and 10s");
+        format!("{TWO_HOLDERS} two Redlocks in web-1 disagree: restart_quarantine is off and on");
     assert_eq!(warnings(&clients(&host).await), [expected]);
 }
 
@@ -321,7 +329,7 @@ async fn a_run_with_a_longer_ttl_than_the_others_quarantine_is_a_warning() {
     let status = |ttl| format!("redquorum run a --ttl {ttl} -- redquorum status");
     host.run(&status("1m"))
         .await
-        .gave(0, "quarantine is 10s and 60s");
+        .gave(0, "max_ttl (or else ttl) is 10s and 60s");
     host.run(&status("9s"))
         .await
         .gave(0, "quarantine 10s")

@@ -141,7 +141,7 @@ async fn mistaken_flags_are_explained() {
     let url = format!("redis://:hunter2@{}", fleet[0].addr());
     for (flags, status, expected) in [
         ("run a --min-hold 5M -- true".to_owned(), 2, "ambiguous"),
-        ("run a --wait 30 -- true".into(), 2, "with a unit"),
+        ("run a --ttl 30 -- true".into(), 2, "with a unit"),
         (format!("status -m {url} {url}"), 2, "one argument"),
         (format!("-m {url} {url} status"), 2, "one argument"),
         (format!("status -c {url}"), 65, "--masters"),

@@ -82,4 +82,6 @@ async fn a_private_ca_and_a_client_certificate_are_used() {
     host.run("redquorum run a -- true").await.gave(0, "");
     let insecure = format!("redquorum status -m 'rediss://127.0.0.1:{port}#insecure'");
     host.run(&insecure).await.gave(0, "can pose as the server");
+    let strict = host.run(&format!("{insecure} --strict")).await;
+    strict.gave(78, "--accept-risk insecure)");
 }

@@ -6,6 +6,7 @@
 mod clients;
 mod config;
 mod credentials;
+mod flock;
 mod foreign;
 mod health;
 mod launch;
@@ -24,6 +25,7 @@ mod risks;
 mod session;
 mod shell;
 mod slow_scan;
+mod strict;
 mod supervision;
 mod terminal;
 mod top;

@@ -108,7 +108,8 @@ async fn an_unknown_risk_is_refused_with_the_known_ones() {
         "bad.toml",
         host.read("config.toml") + "accept-risk = ['hunter2']",
     );
-    let known = RISKS.map(|(name, _)| name).join(", ");
+    let known = "atomicity, calendar, eviction, expiry, failover, identity, insecure, key-prefix, \
+                 max-pause, no-quarantine, permissions, persistence, sentinels";
     for (command, status, place) in [
         ("redquorum --accept-risk eviction,all", 2, "--accept-risk"),
         ("REDQUORUM_ACCEPT_RISK=all redquorum", 2, "'all'"),
@@ -116,7 +117,7 @@ async fn an_unknown_risk_is_refused_with_the_known_ones() {
     ] {
         let ran = host.run(&format!("{command} run a -- true")).await;
         ran.gave(status, place)
-            .gave(status, &known)
+            .gave(status, known)
             .without("hunter2");
     }
 }

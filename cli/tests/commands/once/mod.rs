@@ -1,5 +1,6 @@
 //! `--once`, `--until-success`, and what `--quiet` says about a job that is blocked.
 
+mod done;
 pub mod listing;
 mod markers;
 mod periods;

@@ -11,7 +11,7 @@ use crate::master::redis::wire::probe;
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::refused::{NO_UPKEEP, RefusedCommands};
 use crate::master::redis::wire::server_error::ServerError;
-use crate::master::{Diagnosis, Fault, MasterState, Mistake, Need};
+use crate::master::{Diagnosis, Fault, MasterState, Mistake, Need, Topic};
 use crate::runtime::mutex::lock;
 
 const NO_FALLBACK_SENTINEL: &str = "its other sentinels don't answer at the addresses that they announce, so locks stop with a \
@@ -38,7 +38,7 @@ pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
                 lacks_fallback_sentinel(link)
             );
             if lacks_fallback_sentinel {
-                state.warnings.push(NO_FALLBACK_SENTINEL.into());
+                state.warn(Topic::Sentinels, NO_FALLBACK_SENTINEL);
                 if let Some(setup) = &mut state.setup {
                     setup.sentinel_flaw.get_or_insert(NO_FALLBACK_SENTINEL);
                 }
@@ -58,7 +58,7 @@ pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
         state.warnings.push(REPLICA_WARNING.into());
     }
     if link.route.skips_verification() {
-        state.warnings.push(INSECURE_TLS_WARNING.into());
+        state.warn(Topic::Insecure, INSECURE_TLS_WARNING);
     }
     MasterState {
         last_error: link.last_fault().map(|last| last.fault.cause()),
@@ -110,7 +110,9 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
         Ok((writes, upkeep, setup, features)) => {
             link.report_reply();
             state.latency = Some(asked.elapsed());
-            state.warnings.extend(writes.clone().ok().flatten());
+            if let Ok(Some(warning)) = &writes {
+                state.warn(Topic::Permissions, warning.clone());
+            }
             let as_mistake = |fault: Fault| fault.due_to(Mistake::Other);
             let disqualified = session.status.disqualified.clone().map(as_mistake);
             // If the ACL forbids the probe keys altogether, `probe_writes` has already warned of
@@ -124,10 +126,12 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
                 _ if session.status.disqualified.is_some() => fault,
                 Ok((mut setup, warnings)) => {
                     setup::read_snapshots(session, &mut setup, limit).await;
-                    state.warnings.extend(warnings);
-                    state
-                        .warnings
-                        .extend(features.into_iter().filter(|_| fault.is_none()));
+                    for (topic, warning) in warnings {
+                        state.warn(topic, warning);
+                    }
+                    for warning in features.into_iter().filter(|_| fault.is_none()) {
+                        state.warn(Topic::Permissions, warning);
+                    }
                     match fault {
                         None => state.setup = Some(setup),
                         Some(_) => state.faulty_setup = Some(setup),

@@ -10,7 +10,7 @@ use crate::master::redis::link::Link;
 use crate::master::redis::route::SlotMap;
 use crate::master::redis::server_info::{Info, expiry_warning};
 use crate::master::redis::session::Session;
-use crate::master::{ClusterSetup, Persistence, Setup};
+use crate::master::{ClusterSetup, Persistence, Setup, Topic};
 
 const SINGLE_SHARD_WARNING: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
     give a lock two holders: use three shards, or stop the primary first";
@@ -19,7 +19,10 @@ const NO_SPARE_SENTINEL: &str =
     "a failover needs all its running sentinels: run three, and SENTINEL RESET if others are gone";
 
 /// Returns the current set-up, and warnings about missing guarantees.
-pub(crate) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, Vec<Arc<str>>)> {
+pub(crate) async fn read(
+    link: &Link,
+    session: &Session,
+) -> RedisResult<(Setup, Vec<(Topic, Arc<str>)>)> {
     let (info, cluster) = tokio::try_join!(Info::ask(&session.connection), read_cluster(session))?;
     let group = link
         .discovery
@@ -36,27 +39,25 @@ pub(crate) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, 
         ..info.setup()
     };
     let mut warnings = info.warnings();
-    warnings.extend(
-        expiry_warning(&session.connection, &info)
-            .await?
-            .map(Arc::from),
-    );
-    warnings.extend(group.and_then(|group| group.warning()));
+    let expiry = expiry_warning(&session.connection, &info).await?;
+    warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
+    let sentinels = group.and_then(|group| group.warning());
+    warnings.extend(sentinels.map(|warning| (Topic::Sentinels, warning)));
     let is_fixed = session.confirmed_at.is_none();
     let is_only_shard = cluster.is_some_and(|cluster| cluster.shards == 1);
     // After a promotion, the two primaries split the other replicas. With this minimum, at most one
     // of them accepts writes.
     let needed = setup.replicas.div_ceil(2);
     if (is_fixed || is_only_shard) && !requires_replicas(session, &setup, needed).await? {
-        warnings.push(if is_fixed {
-format!(
+        let warning = if is_fixed {
+            format!(
                 "if its address leads to a promoted replica and to this server as a primary, a lock can get two holders: \
                  configure its sentinels, or set min-replicas-to-write to {needed}"
             )
-            .into()
-} else {
-SINGLE_SHARD_WARNING.into()
-});
+        } else {
+            SINGLE_SHARD_WARNING.to_owned()
+        };
+        warnings.push((Topic::Failover, warning.into()));
     }
     Ok((setup, warnings))
 }

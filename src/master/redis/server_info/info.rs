@@ -107,13 +107,7 @@ impl Info {
     }
 
     /// A warning for each safety guarantee that this server can't give.
-    pub(crate) fn warnings(&self) -> Vec<Arc<str>> {
-        let warnings = self.warnings_by_topic().into_iter();
-        warnings.map(|(_, warning)| warning).collect()
-    }
-
-    /// Like [`warnings`](Self::warnings), with the log topic of each.
-    pub(super) fn warnings_by_topic(&self) -> Vec<(Topic, Arc<str>)> {
+    pub(crate) fn warnings(&self) -> Vec<(Topic, Arc<str>)> {
         let mut warnings = Vec::new();
         if self.instance_id().is_none() {
             warnings.push((Topic::Identity, UNIDENTIFIED_WARNING.into()));
@@ -383,7 +377,7 @@ mod tests {
 
         #[test]
         fn no_value_breaks_a_warning(lines in lines()) {
-            for warning in Info::parse(&lines.join("\r\n")).warnings() {
+            for (_, warning) in Info::parse(&lines.join("\r\n")).warnings() {
                 prop_assert!(!warning.contains(char::is_control), "{:?}", warning);
             }
         }

@@ -135,7 +135,7 @@ impl MasterInfo {
             self.read_proof(connection, &server),
             pause.begin_or_join(connection, &self.eligibility),
         )?;
-        let mut warnings = info.warnings_by_topic();
+        let mut warnings = info.warnings();
         let expiry = expiry_warning(connection, &info).await?;
         warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
         // The time is read after the answers, so the server is at least as old as they say.

@@ -1,0 +1,122 @@
+//! Improves clap's errors about the command line. A habit from flock(1) that can't work gets the
+//! form that does.
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, CommandFactory};
+
+use crate::Arguments;
+
+const RUN: &str = "to run a program under a lock: redquorum run [OPTIONS] NAME -- PROGRAM";
+
+const PROGRAM: &str = "the program comes after two dashes: redquorum run NAME -- PROGRAM ARGUMENTS";
+
+const COMMAND_LINE: &str =
+    "-c names the config file; run a command line with: redquorum run NAME -- sh -c 'a && b'";
+
+const DESCRIPTOR: &str = "a lock lasts as long as one program, not a file descriptor; put the locked \
+    commands into one: redquorum run NAME -- sh -c 'a && b'";
+
+const UNLOCK: &str = "the lock is released when the program exits; to remove another process's \
+    lock: redquorum unlock NAME";
+
+const NO_FORK: &str =
+    "leave it out: the command must stay to extend the lock, and forwards signals to the program";
+
+const DONE: &str = "add --until-success on every host: without it, a run is recorded before it \
+    starts, so a job that is still running or has failed would seem done";
+
+pub fn explain(mut error: clap::Error) -> clap::Error {
+    if let Some(tip) = tip(&error) {
+        suggest(&mut error, tip);
+    }
+    without_urls(without_hidden_subcommands(error))
+}
+
+fn tip(error: &clap::Error) -> Option<&'static str> {
+    let culprit = error.get(ContextKind::InvalidArg);
+    let culprit = culprit
+        .or(error.get(ContextKind::InvalidSubcommand))?
+        .to_string();
+    let parsed = Arguments::command()
+        .ignore_errors(true)
+        .try_get_matches()
+        .ok()?;
+    match (parsed.subcommand(), error.kind()) {
+        (Some(("run", _)), ErrorKind::UnknownArgument) => unknown_argument_tip(&culprit),
+        (Some(("run", run)), ErrorKind::MissingRequiredArgument) => {
+            missing_argument_tip(&culprit, run)
+        }
+        // `flock` was replaced with `redquorum` instead of `redquorum run`.
+        (None, ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand) => {
+            let is_flag = ["-n", "-w", "-s", "-x", "-e", "-E"].contains(&&*culprit);
+            (is_flag || culprit.starts_with('/')).then_some(RUN)
+        }
+        _ => None,
+    }
+}
+
+fn unknown_argument_tip(argument: &str) -> Option<&'static str> {
+    match argument {
+        "--command" => Some(COMMAND_LINE),
+        "-u" | "--unlock" => Some(UNLOCK),
+        "-F" | "--no-fork" => Some(NO_FORK),
+        _ => (!argument.starts_with('-')).then_some(PROGRAM),
+    }
+}
+
+fn missing_argument_tip(missing: &str, run: &ArgMatches) -> Option<&'static str> {
+    let is_given = |flag| run.value_source(flag) == Some(ValueSource::CommandLine);
+    let name = run.get_one::<String>("name");
+    if !missing.contains("PROGRAM") {
+        (missing.contains("--until-success") && is_given("done_exit_code")).then_some(DONE)
+    } else if name.is_some_and(|name| name.parse::<u16>().is_ok()) {
+        Some(DESCRIPTOR)
+    } else if is_given("config") {
+        Some(COMMAND_LINE)
+    } else {
+        Some(PROGRAM)
+    }
+}
+
+fn suggest(error: &mut clap::Error, tip: &'static str) {
+    error.remove(ContextKind::SuggestedArg);
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
+}
+
+/// clap lists hidden subcommands too, if none is given.
+fn without_hidden_subcommands(mut error: clap::Error) -> clap::Error {
+    if error.kind() == ErrorKind::MissingSubcommand {
+        let command = Arguments::command();
+        let shown = command
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set());
+        let names = shown.map(|command| command.get_name().to_owned());
+        error.insert(
+            ContextKind::ValidSubcommand,
+            ContextValue::Strings(names.collect()),
+        );
+    }
+    error
+}
+
+/// clap quotes a stray argument. After `--masters URL URL` that would print a password.
+fn without_urls(mut error: clap::Error) -> clap::Error {
+    for kind in [
+        ContextKind::InvalidArg,
+        ContextKind::InvalidSubcommand,
+        ContextKind::InvalidValue,
+    ] {
+        if matches!(error.get(kind), Some(ContextValue::String(text)) if text.contains("://")) {
+            error.insert(kind, ContextValue::String("<URL>".to_owned()));
+            suggest(
+                &mut error,
+                "pass all URLs in one argument: --masters URL,URL,URL",
+            );
+        }
+    }
+    error
+}
