@@ -136,6 +136,7 @@ async fn of_the_command() -> Vec<String> {
         "REDQUORUM_CONFIG= redquorum status",
         "redquorum run job --once 2026-12 -- true; redquorum run job --once 2026-12 -- true",
         "redquorum run job -- redquorum run job -- true",
+        "redquorum run job -- 'fetch && import'",
     ] {
         let ran = host.run(command).await;
         messages.push(ran.err.lines().last().unwrap().to_owned());
@@ -156,7 +157,7 @@ async fn the_manual_shows_the_messages_as_they_are() {
         of_the_command().await,
     ];
     let messages = groups.concat();
-    assert_eq!((messages.len(), shown.len()), (21, 21));
+    assert_eq!((messages.len(), shown.len()), (22, 22));
     for (message, shown) in messages.iter().zip(shown) {
         assert_eq!(normalised(message), shown);
     }
