@@ -32,9 +32,15 @@ pub struct Run {
     /// Name of the lock. One that looks like a path is only a name: no file is used.
     name: String,
     /// How long to wait for the lock, such as 30s or 5m; a plain number is seconds. Default: `wait`
-    /// in the config file, or forever.
+    /// in the config file, or forever; but see --nonblock.
     #[arg(long, short, alias = "timeout", value_name = "DURATION", value_parser = wait_limit)]
     wait: Option<Duration>,
+    /// Exit with 75 at once if the lock is held, but wait for masters that are away.
+    ///
+    /// That wait lasts for --wait, by default 15s, or longer if the masters can fail over. Then the
+    /// command exits with 69. In contrast, --wait 0s gives up at once in an outage too.
+    #[arg(long, short, aliases = ["nb", "nonblocking"])]
+    nonblock: bool,
     /// Exit with N wherever the command itself would exit with 75.
     ///
     /// That includes a job which is still running on another host. To tell that from a job which is
@@ -114,12 +120,14 @@ impl Run {
                 .map_err(|error| Exit::program(&self.program[0], error))?;
         }
         let wait = match self.wait.or(config.wait) {
-            None | Some(Duration::MAX) => Wait::Forever,
-            Some(limit) => Wait::For(limit),
+            None if self.nonblock => None,
+            None | Some(Duration::MAX) => Some(Wait::Forever),
+            Some(limit) => Some(Wait::For(limit)),
         };
+        let is_endless = wait == Some(Wait::Forever);
         let wanted = self.wanted(&redlock, once);
         let blocked = async {
-            match once.filter(|_| wait == Wait::Forever) {
+            match once.filter(|_| is_endless) {
                 Some(once) => once.report_blocked(&redlock, output).await,
                 None => std::future::pending().await,
             }
@@ -128,7 +136,7 @@ impl Run {
             held = self.acquire(&redlock, once, wait) => held,
             never = blocked => match never {},
             () = wanted.until_deadlocked() => Err(Exit::Nested(self.name.clone())),
-            never = wanted.report(wait, self.quiet, output) => match never {},
+            never = wanted.report(is_endless, self.quiet, output) => match never {},
             signal = signals.next_fatal() => Err(Exit::Signal(signal)),
         };
         let held = match (held, once) {
@@ -278,28 +286,34 @@ impl Run {
         &self,
         redlock: &Redlock,
         once: Option<&'a OnceJob<'a>>,
-        wait: Wait,
+        wait: Option<Wait>,
     ) -> Result<Held<'a>, Exit> {
         match self.request(redlock, once, wait).await {
             Err(Exit::Lock(error)) if may_be_connecting(&error) => {
                 redlock.masters().await;
-                self.request(redlock, once, Wait::No).await
+                self.request(redlock, once, Some(Wait::No)).await
             }
             result => result,
         }
     }
 
+    /// Without a `wait`, the request has the library's default.
     async fn request<'a>(
         &self,
         redlock: &Redlock,
         once: Option<&'a OnceJob<'a>>,
-        wait: Wait,
+        wait: Option<Wait>,
     ) -> Result<Held<'a>, Exit> {
         let mut request = redlock
             .lock(&self.name)
-            .wait(wait)
             .auto_extend()
             .min_hold(self.min_hold);
+        if let Some(wait) = wait {
+            request = request.wait(wait);
+        }
+        if self.nonblock {
+            request = request.fail_if_busy();
+        }
         if let Some(ttl) = self.ttl {
             request = request.ttl(ttl);
         }

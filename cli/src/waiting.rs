@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{Fault, Holder, HolderInfo, Inspection, LockKind, Redlock, Wait};
+use redquorum::{Fault, Holder, HolderInfo, Inspection, LockKind, Redlock};
 use tokio::time::{sleep, timeout};
 
 use crate::events;
@@ -88,10 +88,10 @@ impl WantedLock<'_> {
     }
 
     /// Prints what blocks the request, and again when that changes.
-    pub async fn report(&self, wait: Wait, quiet: bool, output: Output) -> Infallible {
+    pub async fn report(&self, is_endless: bool, quiet: bool, output: Output) -> Infallible {
         // A limited wait may end in an error, which programs expect to be the only JSON object on
         // stderr.
-        if output.json && !output.verbose && wait != Wait::Forever {
+        if output.json && !output.verbose && !is_endless {
             return pending().await;
         }
         let mut last = String::new();

@@ -12,6 +12,7 @@ mod health;
 mod launch;
 mod limits;
 mod listing;
+mod nonblock;
 mod not_found;
 mod once;
 #[cfg(target_os = "linux")]
