@@ -47,6 +47,9 @@ fn tip(error: &clap::Error) -> Option<&'static str> {
         (Some(("run", run)), ErrorKind::MissingRequiredArgument) => {
             missing_argument_tip(&culprit, run)
         }
+        (Some(("run", _)), ErrorKind::ArgumentConflict) => {
+            culprit.starts_with("--config").then_some(COMMAND_LINE)
+        }
         // `flock` was replaced with `redquorum` instead of `redquorum run`.
         (None, ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand) => {
             let is_flag = ["-n", "-w", "-s", "-x", "-e", "-E"].contains(&&*culprit);

@@ -53,6 +53,7 @@ async fn what_cannot_work_is_told_the_form_that_does() {
         ("run /var/lock/job backup --password hunter2", program),
         ("run -w 5 job ./backup", program),
         ("run job -c 'backup hunter2 && report'", shell),
+        ("run --config config.toml job -c 'backup hunter2'", shell),
         ("run job --command 'backup hunter2'", shell),
         ("run -x 9", "not a file descriptor"),
         ("run -u 9", "redquorum unlock NAME"),
