@@ -21,6 +21,7 @@
 //! | configure a client, and connect | [`Builder`], [`Builder::connect`] |
 //! | request a lock | [`Redlock::lock`], [`Request`] |
 //! | run a closure (a *section*) under a lock | [`Request::run`], [`Request::hold`], [`Request::run_spawned`], [`LeaseHandle`] |
+//! | skip the work if somebody else has the lock | [`Request::fail_if_busy`], [`LockError::is_busy`] |
 //! | hold a lock with a guard | [`Guard`] |
 //! | keep a lock extended, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
 //! | let a resource reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |

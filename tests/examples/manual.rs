@@ -40,8 +40,8 @@ fn it_shows_the_code_of_the_examples() {
 fn the_page_for_one_server_shows_the_code_that_is_tested() {
     let page = include_str!("../../docs/one-server.md");
     let tested = [
-        include_str!("../../docs/samples/ports/stoppable.rs"),
         include_str!("../../docs/samples/ports/unstoppable.rs"),
+        include_str!("../../docs/samples/ports/stoppable.rs"),
         include_str!("../../docs/samples/ports/lease.rs"),
     ];
     let samples: Vec<_> = page

@@ -17,34 +17,46 @@ use crate::client::Lock;
 use crate::situations::*;
 
 const HEAD: &str = "\
-| | `SET NX EX 900` | rslock | can be stopped | can't be stopped |
+| | `SET NX EX 900` | rslock | can't be stopped | can be stopped |
 |---|---|---|---|---|
 ";
 
 /// The table's column for one lock, with the name of each row. The situations mostly wait, so they
 /// run at the same time.
 async fn column(lock: Lock) -> Vec<(&'static str, String)> {
-    let (start, short_stall, long_stall, restart, cut_off, crash_or_hang, scriptless, mixed) = tokio::join!(
+    let (start, short_stall, long_stall, empty, kept, cut_off, crash_or_hang, scriptless, mixed) = tokio::join!(
         three_start_with_their_server(lock).boxed_local(),
         stall(lock, 12).boxed_local(),
         stall(lock, 60).boxed_local(),
-        restart(lock).boxed_local(),
+        restart(lock, false).boxed_local(),
+        restart(lock, true).boxed_local(),
         restart_while_cut_off(lock).boxed_local(),
         crash_or_hang(lock).boxed_local(),
         without_scripts(lock).boxed_local(),
         beside_old_clients(lock).boxed_local(),
     );
-    assert_eq!(short_stall, long_stall, "{lock:?}");
-    let [held_in_stall, request_in_stall] = short_stall;
-    let [held_in_restart, requests_after_restart] = restart;
+    let [held_in_stall, request_in_short_stall] = short_stall;
+    let [held_in_long_stall, request_in_long_stall] = long_stall;
+    assert_eq!(held_in_stall, held_in_long_stall, "{lock:?}");
+    let [held_in_restart, request_after_restart] = empty;
+    let [held_with_data, request_with_data] = kept;
     let [crash, hang] = crash_or_hang;
     vec![
         ("three processes start with their server", start),
         ("a held lock in a stall of 12 or 60 s", held_in_stall),
-        ("a request in that stall", request_in_stall),
+        ("a request in a stall of 12 s", request_in_short_stall),
+        ("a request in a stall of 60 s", request_in_long_stall),
+        (
+            "a held lock if the server restarts with its data",
+            held_with_data,
+        ),
+        ("a request just after that restart", request_with_data),
         ("a held lock if the server restarts empty", held_in_restart),
         ("the same, if its holder is paused or cut off", cut_off),
-        ("requests after a restart", requests_after_restart),
+        (
+            "a request just after an empty restart",
+            request_after_restart,
+        ),
         ("others wait after a holder's crash", crash),
         ("others wait if it never releases", hang),
         ("the server forbids scripts", scriptless),
@@ -56,11 +68,11 @@ async fn column(lock: Lock) -> Vec<(&'static str, String)> {
 async fn the_manuals_table_shows_what_each_lock_does() {
     use Lock::*;
     let mut columns =
-        join_all([ByHand, Rslock, Stoppable, Unstoppable, ByName, Lease].map(column)).await;
+        join_all([ByHand, Rslock, Unstoppable, Stoppable, ByName, Lease].map(column)).await;
     // The page has one column for these three. A lease differs only in that it has no end, but its
     // first extension comes too late for this test.
     for same in columns.split_off(4) {
-        assert_eq!(same, columns[3]);
+        assert_eq!(same, columns[2]);
     }
 
     let mut table = HEAD.to_owned();

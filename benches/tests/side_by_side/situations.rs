@@ -58,21 +58,19 @@ impl Holder {
     }
 }
 
-/// Returns whether an attempt has met a quarantine.
-async fn until_granted(client: &Client, key: &str) -> bool {
-    let mut met_quarantine = false;
+async fn until_granted(client: &Client, key: &str) {
     let trying = async {
-        loop {
-            match client.attempt(key).await {
-                Ok(true) => break,
-                Ok(false) => {}
-                Err(error) => met_quarantine |= error.to_string().contains("quarantine"),
-            }
+        while !matches!(client.attempt(key).await, Ok(true)) {
             sleep(PAUSE).await;
         }
     };
     finished(trying).await;
-    met_quarantine
+}
+
+/// Whether the server has run for as long as the default quarantine.
+async fn has_waited_for_quarantine(server: &Server) -> bool {
+    let uptime = inspect::info(&server.url(), "server", "uptime_in_seconds").await;
+    uptime.unwrap().parse::<u64>().unwrap() >= 10
 }
 
 /// A holder that reaches the server at `url`, and a rival that reaches it directly.
@@ -88,10 +86,9 @@ pub async fn three_start_with_their_server(lock: Lock) -> String {
     let start = async |()| Holder::start(Client::start(lock, &server.url()).await.unwrap()).await;
     let holders = join_all([(); 3].map(start)).await;
     assert_eq!(holders.iter().flatten().count(), 1, "{lock:?}");
-    let uptime = inspect::info(&server.url(), "server", "uptime_in_seconds").await;
-    match uptime.unwrap().parse().unwrap() {
-        0..10 => "one runs".into(),
-        _ => "one runs, after 11 s".into(),
+    match has_waited_for_quarantine(&server).await {
+        false => "one runs".into(),
+        true => "one runs, after 11 s".into(),
     }
 }
 
@@ -112,16 +109,21 @@ pub async fn stall(lock: Lock, seconds: u64) -> [String; 2] {
     [holder.fate(&rival).await.into(), request.into()]
 }
 
-/// The fate of a held lock, and of new requests.
-pub async fn restart(lock: Lock) -> [String; 2] {
+/// The fate of a held lock, and of a request for a free one that is made just after the restart.
+pub async fn restart(lock: Lock, keeps_data: bool) -> [String; 2] {
     let mut server = Server::start().await;
     let (holder, rival) = holder_and_rival(lock, &server.url(), &server).await;
+    if keeps_data {
+        server.run("SAVE").await;
+    }
     server.restart().await;
-    let requests = match until_granted(&rival, "other").await {
-        true => "fail for 11 s",
-        false => "work",
+    let request = match rival.attempt("other").await {
+        Ok(true) if has_waited_for_quarantine(&server).await => "waits for up to 11 s",
+        Ok(true) => "works",
+        Ok(false) => "seems busy",
+        Err(_) => "fails",
     };
-    [holder.fate(&rival).await.into(), requests.into()]
+    [holder.fate(&rival).await.into(), request.into()]
 }
 
 pub async fn restart_while_cut_off(lock: Lock) -> String {

@@ -15,6 +15,13 @@ use crate::support::wait::eventually;
 
 const STRICT: &str = "redquorum status --strict";
 
+/// The check that the page for one server gives for its first or second pattern.
+fn line_of_the_manual(pattern: usize) -> &'static str {
+    let page = include_str!("../../../docs/one-server.md");
+    let mut checks = page.lines().filter(|line| line.starts_with(STRICT));
+    checks.nth(pattern).unwrap()
+}
+
 /// A service on its one server, and a host that knows only that server's URL. Returns when the
 /// quarantine of the new server is over for the command with these flags.
 async fn one_server(service: Builder, flags: &str) -> (Host, Fleet, Redlock) {
@@ -44,7 +51,7 @@ async fn assert_needs(host: &Host, risk: &str) {
 #[tokio::test]
 async fn one_server_with_default_settings_passes() {
     let (host, _fleet, _service) = one_server(Redlock::builder().owner("web-1"), "").await;
-    let ran = host.run(STRICT).await;
+    let ran = host.run(line_of_the_manual(1)).await;
     ran.gave(0, "web-1").without("warning");
 }
 
@@ -63,6 +70,7 @@ async fn one_server_with_a_long_ttl_passes_by_following_the_messages() {
         .without("disagree");
     for command in [
         format!("{STRICT} {flags} --accept-risk max-pause"),
+        line_of_the_manual(0).to_owned(),
         format!(
             "REDQUORUM_MAX_TTL=15m REDQUORUM_MAX_PAUSE=10s REDQUORUM_ACCEPT_RISK=max-pause {STRICT}"
         ),

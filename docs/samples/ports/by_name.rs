@@ -57,7 +57,7 @@ impl Locks for NamedLocks {
     async fn acquire(&self, name: &str, ttl: Duration) -> Result<bool> {
         // With this `max_hold`, a lock may be renewed for days or left to expire, without an alert.
         let request = self.redlock.lock(name).ttl(ttl).max_hold(Duration::MAX);
-        let guard = match request.try_once().await {
+        let guard = match request.fail_if_busy().await {
             Ok(guard) => guard,
             Err(error) if error.is_busy() => return Ok(false),
             Err(error) => return Err(error.into()),

@@ -3,5 +3,5 @@ use std::time::Duration;
 
 pub async fn acquire_lease(redlock: &Redlock, key: &str) -> Result<Guard, LockError> {
     let request = redlock.lock(key).auto_extend().max_hold(Duration::MAX);
-    request.try_once().await
+    request.fail_if_busy().await
 }

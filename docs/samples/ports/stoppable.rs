@@ -1,4 +1,4 @@
-use redquorum::{Redlock, Wait};
+use redquorum::Redlock;
 use std::future::Future;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ pub async fn run_or_skip(
     key: &str,
     work: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<bool> {
-    let request = redlock.lock(key).wait(Wait::No).max_hold(OLD_TTL);
+    let request = redlock.lock(key).fail_if_busy().max_hold(OLD_TTL);
     match request.hold(|_lease| work).await {
         Ok(result) => result.map(|()| true),
         Err(error) if error.is_busy() => Ok(false),

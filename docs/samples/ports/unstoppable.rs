@@ -15,7 +15,7 @@ pub async fn run_or_skip(
     key: &str,
     work: impl Future<Output = anyhow::Result<()>> + Send + 'static,
 ) -> anyhow::Result<bool> {
-    let guard = match redlock.lock(key).try_once().await {
+    let guard = match redlock.lock(key).fail_if_busy().await {
         Ok(guard) => guard,
         Err(error) if error.is_busy() => return Ok(false),
         Err(error) => return Err(error.into()),

@@ -4,7 +4,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{HoldError, LockError, MemoryMaster, Redlock, Wait};
+use redquorum::{HoldError, LockError, MemoryMaster, Redlock};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -26,7 +26,7 @@ async fn spawn_or_skip(
     key: &str,
     work: impl Future<Output = anyhow::Result<()>> + Send + 'static,
 ) -> anyhow::Result<bool> {
-    let request = redlock.lock(key).wait(Wait::No).max_hold(OLD_TTL);
+    let request = redlock.lock(key).fail_if_busy().max_hold(OLD_TTL);
     match request.hold_spawned(|_lease| work).await {
         Ok(result) => result.map(|()| true),
         Err(error) if error.is_busy() => Ok(false),
@@ -96,7 +96,7 @@ async fn work_that_fails_frees_the_lock() {
 #[tokio::test(start_paused = true)]
 async fn a_minimum_hold_replaces_a_key_that_was_never_deleted() {
     let redlock = redlock(&masters::<1>());
-    let request = redlock.lock(KEY).wait(Wait::No).max_hold(OLD_TTL);
+    let request = redlock.lock(KEY).fail_if_busy().max_hold(OLD_TTL);
     let work = ms(60_500);
     request
         .min_hold(OLD_TTL)
@@ -115,8 +115,9 @@ async fn an_old_key_is_busy_until_it_expires_and_lengthens_no_quarantine() {
     assert_eq!(time_to_run(&redlock).await, OLD_TTL);
 
     restart(&masters[0]);
-    attempt(&redlock).await.expect_err("it is no skip");
-    assert_eq!(time_to_run(&redlock).await, TTL);
+    let restarted = Instant::now();
+    assert!(attempt(&redlock).await.unwrap());
+    assert_eq!(restarted.elapsed().as_secs(), TTL.as_secs());
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,7 +142,7 @@ async fn the_long_pause_ends_with_the_removal_of_max_ttl() {
     let before = builder(&masters).max_ttl(OLD_TTL).build().unwrap();
     for (client, pause) in [(before, OLD_TTL), (redlock(&masters), TTL)] {
         restart(&masters[0]);
-        assert_eq!(time_to_run(&client).await, pause);
+        assert_eq!(time_to_run(&client).await.as_secs(), pause.as_secs());
     }
 }
 

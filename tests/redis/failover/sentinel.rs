@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use redquorum::{Builder, Guard, LeaseHandle, LockError, Redlock, Wait};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -187,6 +188,33 @@ async fn s13_an_old_primary_that_keeps_a_replica_is_not_asked_any_more() {
         "two have it"
     );
     workers.iter().for_each(JoinHandle::abort);
+}
+
+/// One round of requests meets the old primary, and the other meets the pause of the new one.
+#[tokio::test]
+async fn p2_of_three_fail_if_busy_requests_in_a_planned_failover_one_is_granted() {
+    let group = Group::start().await;
+    let builder = || Redlock::builder().sentinel(format!("redis://{GROUP}"), group.sentinel_urls());
+    let clients = join_all([(); 3].map(async |()| builder().connect().await.unwrap())).await;
+    let three_ask = async |name: &str| {
+        let requests = clients.iter().map(|redlock| redlock.lock(name));
+        let answers = requests.map(|request| request.fail_if_busy().auto_extend().into_future());
+        let answers = join_all(answers).await;
+        let errors = answers.iter().filter_map(|answer| answer.as_ref().err());
+        let are_busy = Vec::from_iter(errors.map(LockError::is_busy));
+        assert_eq!(are_busy, [true, true], "{name}: {answers:?}");
+    };
+    let failover = format!("SENTINEL FAILOVER {GROUP}");
+    group.sentinels[0].run(&failover).await;
+    tokio::join!(three_ask("early"), async {
+        let promoted = group.until_promoted(0).await;
+        // The sentinels would do this only after some seconds.
+        let port = group.servers[promoted].addr().port();
+        group.servers[0]
+            .run(&format!("REPLICAOF 127.0.0.1 {port}"))
+            .await;
+        three_ask("late").await;
+    });
 }
 
 #[tokio::test]
