@@ -95,7 +95,7 @@ pub async fn show(
     let mut lines: Vec<_> = states.to_string().lines().map(str::to_owned).collect();
     // The summary stays the last line.
     let summary = lines.pop();
-    lines.extend(describe_clients(&clients, states.masters().len()));
+    lines.extend(describe_clients(&clients, states.masters()));
     output.result(json, lines.into_iter().chain(summary))?;
     let mut status = 0;
     for warning in unaccepted.iter().filter(|_| flags.strict) {
@@ -109,7 +109,7 @@ pub async fn show(
     })
 }
 
-fn describe_clients(clients: &Clients, masters: usize) -> Vec<String> {
+fn describe_clients(clients: &Clients, masters: &[MasterState]) -> Vec<String> {
     let mut lines: Vec<_> = clients.groups.iter().map(describe_group).collect();
     if clients.unknown_connections > 0 {
         lines.push(format!(
@@ -117,11 +117,18 @@ fn describe_clients(clients: &Clients, masters: usize) -> Vec<String> {
             clients.unknown_connections
         ));
     }
-    if let Some((master, fault)) = clients.faults.first() {
-        let failed = clients.faults.len();
-        lines.push(format!(
-            "  can't tell for {failed} of {masters} masters; {master}: {fault}"
-        ));
+    if !clients.faults.is_empty() {
+        let (failed, all) = (clients.faults.len(), masters.len());
+        let is_in_table = |fault| {
+            masters
+                .iter()
+                .any(|master| master.fault.as_ref() == Some(fault))
+        };
+        let cause = clients.faults.iter().find(|(_, fault)| !is_in_table(fault));
+        let cause = cause.map_or_else(String::new, |(master, fault)| {
+            format!("; {master}: {fault}")
+        });
+        lines.push(format!("  can't tell for {failed} of {all} masters{cause}"));
     }
     let heading = if lines.is_empty() {
         "clients: none"

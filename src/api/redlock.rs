@@ -20,7 +20,7 @@ use crate::error::InvalidRequest;
 use crate::format::permits;
 use crate::health::clients::Clients;
 use crate::health::{ForecastSettings, MasterStates};
-use crate::master::{MasterState, Opener};
+use crate::master::{MasterState, Opener, Warning};
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
 use crate::settings::shared::ConnectionName;
@@ -291,15 +291,21 @@ impl Redlock {
     /// [`clients`](crate::health::clients).
     #[doc(hidden)]
     pub async fn clients(&self) -> Clients {
-        let clients = self.list_clients().await;
-        if !clients.needs_second_look() {
-            return clients;
+        let mut clients = self.list_clients().await;
+        if clients.needs_second_look() {
+            // There is a warning, and some client is missing from a master's list. That client may
+            // only be reconnecting to a restarted server, in which case the warning is false. Give
+            // it time, and list the clients again.
+            sleep(SECOND_LOOK_AFTER).await;
+            clients = self.list_clients().await;
         }
-        // There is a warning, and some client is missing from a master's list. That client may only
-        // be reconnecting to a restarted server, in which case the warning is false. Give it time,
-        // and list the clients again.
-        sleep(SECOND_LOOK_AFTER).await;
-        self.list_clients().await
+        let masters = self.coordinator.masters(&Handle::current());
+        let warnings = join_all(masters.all.iter().map(|master| master.address_warning())).await;
+        for (master, warning) in masters.all.iter().zip(warnings) {
+            let warning = warning.map(|warning| format!("{}: {warning}", master.address()));
+            clients.warnings.extend(warning.map(Warning::mistake));
+        }
+        clients
     }
 
     /// Asks each master once for its connections, and groups the clients by their settings.

@@ -68,6 +68,26 @@ pub(super) fn describe_holder(holder: Option<&str>, report: &RoundReport) -> Str
     }
 }
 
+/// What the key of a `NotALock` error is. Another name would end the exclusion if the key is
+/// another library's lock, so that remedy comes last, with its condition.
+pub(super) fn describe_other_data(report: &RoundReport) -> String {
+    let (cause, remedy) = if report.met_key_without_expiry {
+        (
+            "has no expiry",
+            ", as redis-py's by default, keep the name, and give that lock a timeout",
+        )
+    } else {
+        (
+            "holds another kind of value",
+            ", the two libraries can't share it, so stop that one's clients first",
+        )
+    };
+    format!(
+        "{cause}, so it is not a lock to wait for, and was left as it is; if it is another library's \
+         lock{remedy}; only if it is your application's data, give the lock another name"
+    )
+}
+
 pub(crate) fn describe_no_quorum(report: &RoundReport, needed: usize) -> String {
     let rest = report.min_time_until_quorum(needed);
     if !rest.is_zero() && !report.is_clock_paused {

@@ -16,8 +16,8 @@ use thiserror::Error;
 
 pub(crate) use self::hints::describe_no_quorum;
 use self::hints::{
-    describe_holder, describe_not_held, describe_short_lease, describe_unconfirmed,
-    long_quarantine_suffix, loss_suffix,
+    describe_holder, describe_not_held, describe_other_data, describe_short_lease,
+    describe_unconfirmed, long_quarantine_suffix, loss_suffix,
 };
 pub use self::invalid_request::InvalidRequest;
 use crate::error::report::RoundReport;
@@ -140,9 +140,10 @@ pub enum LockError {
     /// The key holds an application's data on so many masters that no quorum is left. A key counts
     /// as data if it has no expiry, has another type, or is a string of more than 256 bytes. The
     /// key was not changed, and the request failed without using up its wait.
-    #[error(
-        "the key of {resource:?} holds data that is not a lock, and was left as it is; give the lock another name"
-    )]
+    ///
+    /// The key may also be another library's lock: by default, that of redis-py has no expiry. Under
+    /// another name, the two libraries would no longer exclude each other.
+    #[error("the key of {resource:?} {}", describe_other_data(report))]
     #[non_exhaustive]
     NotALock {
         /// The resource, as text.

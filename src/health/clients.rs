@@ -26,7 +26,7 @@ pub struct Clients {
     /// The masters whose connections could not be listed, by address.
     pub faults: Vec<(Arc<str>, Fault)>,
     /// Warnings that name the clients whose locks don't exclude each other, and the setting at
-    /// fault.
+    /// fault, or a host name that leads clients to different servers.
     pub warnings: Vec<Warning>,
 }
 

@@ -11,7 +11,7 @@ use std::fmt;
 pub(crate) use self::forecast::ForecastSettings;
 pub use self::forecast::{Forecast, Incident, Survives};
 pub use self::persistence::MarkerIncident;
-use crate::master::{MasterState, Topic, Warning};
+use crate::master::{Fault, MasterState, Topic, Warning};
 
 /// The current state of all masters, in the configured order. `Display` prints a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,13 +180,20 @@ impl fmt::Display for MasterStates {
                 .collect();
             writeln!(f, "{}", line.trim_end())?;
         }
-        writeln!(f, "held locks survive:")?;
-        for incident in Incident::ALL {
-            write_forecast(f, incident, self.forecast(*incident))?;
-        }
-        writeln!(f, "markers of runs survive:")?;
-        for incident in MarkerIncident::ALL {
-            write_forecast(f, incident, self.marker_forecast(*incident))?;
+        // If no server has shown its set-up, all forecasts are unknown.
+        if self
+            .masters
+            .iter()
+            .any(|master| master.known_setup().is_some())
+        {
+            writeln!(f, "held locks survive:")?;
+            for incident in Incident::ALL {
+                write_forecast(f, incident, self.forecast(*incident))?;
+            }
+            writeln!(f, "markers of runs survive:")?;
+            for incident in MarkerIncident::ALL {
+                write_forecast(f, incident, self.marker_forecast(*incident))?;
+            }
         }
         for heading in self.runbook() {
             writeln!(f, "runbook: for maintenance, follow \"{heading}\"")?;
@@ -212,6 +219,10 @@ impl fmt::Display for MasterStates {
 
 fn table_row(master: &MasterState) -> [String; 6] {
     let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    // The column of the vote already shows an error that lasts.
+    let cause = master.fault.as_ref().map(Fault::cause);
+    let last_error = master.last_error.as_deref();
+    let last_error = last_error.filter(|error| Some(*error) != cause.as_deref());
     [
         match &master.server {
             Some(server) => format!("{} at {server}", master.address),
@@ -228,7 +239,7 @@ fn table_row(master: &MasterState) -> [String; 6] {
                 .latency
                 .map(|time| format!("{:.1} ms", time.as_secs_f64() * 1e3)),
         ),
-        known(master.last_error.as_deref().map(str::to_owned)),
+        known(last_error.map(str::to_owned)),
     ]
 }
 

@@ -56,7 +56,9 @@ pub enum Fault {
         remaining: Duration,
     },
     /// It was not asked: it is a replica of another server.
-    #[error("it is a replica, so a failover is under way or the address is wrong")]
+    #[error(
+        "it is a replica (unless a failover is under way, the address must be that of its primary)"
+    )]
     Replica,
     /// It was not asked: it is the same server as another of the masters, which
     /// has its vote.
@@ -178,6 +180,14 @@ impl Fault {
             cause: "it grants no read locks, because its SET NX would let a writer in beside them"
                 .into(),
             remedy: AVOID_READ_LOCKS,
+        }
+    }
+
+    /// The fault of a node of a cluster that is listed as an independent master.
+    pub(crate) fn cluster_node() -> Self {
+        Fault::Unusable {
+            cause: "it is one node of a cluster".into(),
+            remedy: "configure it under `cluster`, not `masters`",
         }
     }
 

@@ -153,6 +153,12 @@ pub(crate) trait Master: Send + Sync {
         Box::pin(std::future::ready(Ok(ClientList::default())))
     }
 
+    /// A warning if the master's host name leads to several unrelated servers. Finding that out
+    /// takes dials, so no client may ask as a matter of routine.
+    fn address_warning(&self) -> BoxFuture<'_, Option<&'static str>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// The address at which a master behind Sentinel or in a cluster is connected just now.
     #[cfg(feature = "metrics")]
     fn discovered_server(&self) -> Option<String> {

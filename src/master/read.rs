@@ -28,9 +28,10 @@ pub(crate) struct Query<'a> {
 #[derive(Clone)]
 pub(crate) enum Content {
     Free,
-    /// Application data that can't be any library's lock: a key without an expiry, a long string,
-    /// or another type.
+    /// A long string or another type, which no request waits for.
     Data,
+    /// Any key without an expiry. It counts as data, because waiting for it might never end.
+    NoExpiry,
     /// A short string with an expiry, whoever wrote it.
     Exclusive(Share),
     Shared(Vec<Share>),
@@ -43,7 +44,7 @@ impl Content {
         match self {
             Self::Exclusive(share) => std::slice::from_ref(share),
             Self::Shared(shares) => shares,
-            Self::Free | Self::Data | Self::Queue(_) => &[],
+            Self::Free | Self::Data | Self::NoExpiry | Self::Queue(_) => &[],
         }
     }
 }

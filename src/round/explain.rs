@@ -14,7 +14,7 @@ use crate::error::report::{QuarantineNote, RoundReport};
 use crate::error::{LockError, as_text};
 use crate::format::value::Value;
 use crate::master::Fault;
-use crate::master::read::Query;
+use crate::master::read::{Content, Query};
 use crate::settings::timing::{POLL_INTERVAL, SINGLE_TRY_TIMEOUT};
 
 impl Replies {
@@ -142,7 +142,10 @@ pub(crate) async fn explain(
     let _ = timeout_at(deadline, reading.decide(Reading::is_decided)).await;
     if reading.views().all(|view| view.verdict() == Verdict::Data) {
         let resource = resource.clone();
-        let report = report.clone();
+        let mut report = report.clone();
+        report.met_key_without_expiry = reading
+            .contents(0)
+            .any(|content| matches!(content, Content::NoExpiry));
         return LockError::NotALock { resource, report };
     }
     report.met_foreign_value = reading.views().all(|view| {

@@ -151,7 +151,10 @@ impl<'a> View<'a> {
         for content in contents {
             answers += 1;
             free += usize::from(matches!(content, Content::Free));
-            data += usize::from(matches!(content, Content::Data | Content::Queue(_)));
+            data += usize::from(matches!(
+                content,
+                Content::Data | Content::NoExpiry | Content::Queue(_)
+            ));
             let is_shared = matches!(content, Content::Shared(_));
             for share in content.shares() {
                 tokens

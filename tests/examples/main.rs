@@ -27,7 +27,7 @@ async fn basic_with_a_comma_in_the_password() {
     let mut basic = Program::start(&mut masters.example("basic"), &log);
     assert!(basic.exit().await.success());
     assert_eq!(log.count("the stock is updated"), 1);
-    assert_eq!(log.count("in quarantine"), 3);
+    assert_eq!(log.count("so it grants no locks for"), 3);
 }
 
 #[tokio::test]

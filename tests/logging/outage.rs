@@ -52,7 +52,7 @@ async fn run(case: &str) {
     let redlock = client::cold(Redlock::builder().masters(fleet.urls()));
     client::until_all_vote(&redlock).await;
     let count = |words| log.lines_with(words).len();
-    let all_vote = || count("has no vote") == count("votes again");
+    let all_vote = || count("has no vote") + count("has just started") == count("votes again");
     eventually("the start is logged", async || all_vote()).await;
     let mut held = Vec::new();
     for number in 0..64 {

@@ -6,7 +6,7 @@ use crate::log::Log;
 use crate::support::proxy::Proxy;
 use crate::support::server::Server;
 use crate::support::wait::{LIMIT, LONG_TTL, eventually};
-use crate::support::{self, client};
+use crate::support::{self, client, inspect};
 
 /// One of them can wake nobody.
 const WITHOUT_SUBSCRIBE: [&str; 8] = [
@@ -145,12 +145,41 @@ async fn an_outage_during_a_quarantine_is_logged() {
     redlock.masters().await;
     let count = |words| log.count(address, words);
     eventually("the quarantine is logged", async || {
-        count("in quarantine") > 0
+        count("the server has just started or taken over, so it grants no locks for") > 0
     })
     .await;
-    let before = count("no vote");
+    assert_eq!(count("no vote"), 0);
     server.kill();
-    eventually("the outage is logged", async || count("no vote") > before).await;
+    eventually("the outage is logged", async || count("no vote") > 0).await;
+}
+
+#[tokio::test]
+async fn an_address_that_leads_to_unrelated_servers_is_told_of_once_and_a_restart_is_not() {
+    let log = Log::of_process();
+    let mut servers = [Server::start().await, Server::start().await];
+    let proxy = Proxy::in_front_of(servers[0].addr()).await;
+    let redlock = client::connect(support::builder().masters([proxy.url()])).await;
+    let warnings_after_reaching = async |server: &Server| {
+        proxy.move_to(server.addr());
+        eventually("the client has connected", async || {
+            redlock.masters().await.has_quorum() && !server.client_ids().await.is_empty()
+        })
+        .await;
+        redlock.settled().await;
+        log.count(proxy.addr(), "leads to several unrelated servers")
+    };
+    // An uptime has whole seconds, so a younger server may have started just now.
+    for server in &servers {
+        eventually("the server has run for a while", async || {
+            let uptime = inspect::info(&server.url(), "server", "uptime_in_seconds").await;
+            uptime.unwrap().parse::<u64>().unwrap() >= 3
+        })
+        .await;
+    }
+    servers[0].restart().await;
+    assert_eq!(warnings_after_reaching(&servers[0]).await, 0);
+    assert_eq!(warnings_after_reaching(&servers[1]).await, 1);
+    assert_eq!(warnings_after_reaching(&servers[0]).await, 1);
 }
 
 #[tokio::test]

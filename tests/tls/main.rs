@@ -114,8 +114,7 @@ async fn a_lock_is_taken_and_released_with_the_client_certificate_that_a_server_
     let seen = [
         "CertificateRequired",
         "certificate required",
-        "reset",
-        "Broken pipe",
+        "if it demands a client certificate",
     ];
     assert!(seen.iter().any(|seen| fault.contains(seen)), "{fault}");
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::future::pending;
+use std::net::TcpListener;
 use std::time::Duration;
 
 use redquorum::{Builder, Redlock, Wait};
@@ -9,6 +10,8 @@ use redquorum::{Builder, Redlock, Wait};
 use crate::profile::Rented;
 use crate::shell::Host;
 use crate::site::Site;
+use crate::support::authority::Authority;
+use crate::support::proxy::Proxy;
 use crate::support::server::Server;
 use crate::support::wait::finished;
 use crate::support::{self, client};
@@ -29,7 +32,10 @@ fn normalised(message: &str) -> String {
             .expect(message);
         words.splice(code + 1..remedy, ["…"]);
     }
-    let word = |word: &str| match word.split_once("127.0.0.1:") {
+    let word = |word: &str| match word
+        .split_once("127.0.0.1:")
+        .or(word.split_once("localhost:"))
+    {
         Some(_) => "[address]".to_owned(),
         None if word.parse::<f64>().is_ok() => {
             assert!(word.len() <= 3, "a time is not rounded: {message}");
@@ -78,16 +84,19 @@ async fn of_masters() -> Vec<String> {
     gone.kill();
     let connected = client::connect(builder(hung.url())).await;
     hung.stop();
-    let locked = Server::start_with(&["--requirepass", "secret"]).await;
-    let young = client::cold(Redlock::builder().masters([locked.url()]));
     let mut messages = vec![
         attempt(builder(gone.url())).await,
         failure(connected.lock("job").try_once().await),
+    ];
+    messages.extend(of_wrong_addresses().await);
+    let locked = Server::start_with(&["--requirepass", "secret"]).await;
+    let young = client::cold(Redlock::builder().masters([locked.url()]));
+    messages.extend([
         failure(young.lock("job").try_once().await),
         failure(young.lock("job").ttl(3_600 * SECOND).try_once().await),
         attempt(builder(format!("redis://{}", locked.addr()))).await,
         attempt(builder(format!("redis://:wrong@{}", locked.addr()))).await,
-    ];
+    ]);
     for rented in [
         Rented::Acl("~lock:* +@all"),
         Rented::Acl("~* +@all -info"),
@@ -100,6 +109,29 @@ async fn of_masters() -> Vec<String> {
         ));
     }
     messages
+}
+
+async fn of_wrong_addresses() -> Vec<String> {
+    let servers = [Server::start().await, Server::start().await];
+    let secure = Authority::new().serve(&servers[0], "here", &[]).await;
+    let port = servers[0].addr().port().to_string();
+    let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let balancer = Proxy::in_front_of(servers[0].addr()).await;
+    let name = format!("redis://localhost:{}", balancer.addr().port());
+    let misled = client::connect(builder(name)).await;
+    balancer.lead_to(servers[1].addr());
+    vec![
+        failure(builder("cache:6379").build()),
+        attempt(builder(secure.replace("rediss", "redis"))).await,
+        attempt(builder(format!(
+            "rediss://{}",
+            silent.local_addr().unwrap()
+        )))
+        .await,
+        attempt(builder(replica.url())).await,
+        format!("warning: {}", misled.clients().await.warnings[0]),
+    ]
 }
 
 async fn of_losses() -> Vec<String> {
@@ -157,7 +189,7 @@ async fn the_manual_shows_the_messages_as_they_are() {
         of_the_command().await,
     ];
     let messages = groups.concat();
-    assert_eq!((messages.len(), shown.len()), (22, 22));
+    assert_eq!((messages.len(), shown.len()), (27, 27));
     for (message, shown) in messages.iter().zip(shown) {
         assert_eq!(normalised(message), shown);
     }

@@ -127,7 +127,7 @@ fn token_state(content: &Content) -> Option<ValueState> {
     match content {
         Content::Exclusive(share) => Value::parse(&share.token).map(|value| value.state),
         Content::Shared(_) => Some(ValueState::Held),
-        Content::Free | Content::Data | Content::Queue(_) => None,
+        Content::Free | Content::Data | Content::NoExpiry | Content::Queue(_) => None,
     }
 }
 

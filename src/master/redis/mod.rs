@@ -171,6 +171,10 @@ impl Master for RedisMaster {
         Box::pin(query::clients::list(&self.link))
     }
 
+    fn address_warning(&self) -> BoxFuture<'_, Option<&'static str>> {
+        Box::pin(query::clients::address_warning(&self.link))
+    }
+
     #[cfg(feature = "metrics")]
     fn discovered_server(&self) -> Option<String> {
         self.link.discovery.as_ref()?;

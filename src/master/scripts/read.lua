@@ -2,7 +2,7 @@
 -- KEYS: the keys; ARGV[1], ARGV[2]: the first and last rank to read of a sorted set.
 -- Returns {the time in milliseconds, rows}. A row is {kind, milliseconds left, the value or the
 -- members and scores}.
-local FREE, DATA, STRING, SHARES, QUEUE = {0, 0, {}}, {1, 0, {}}, 2, 3, 4
+local FREE, DATA, NO_EXPIRY, STRING, SHARES, QUEUE = {0, 0, {}}, {1, 0, {}}, {5, 0, {}}, 2, 3, 4
 -- In bytes. A member of a set costs as much time as 1 000 bytes of a string.
 local budget = 500000
 local has_strlen = true
@@ -14,7 +14,7 @@ local function read(key)
     left = call_typed('GET', key) == false and -2 or redis.call('PTTL', key)
   end
   if left < 0 then
-    return left == -2 and FREE or DATA
+    return left == -2 and FREE or NO_EXPIRY
   end
   if has_strlen then
     local length = redis.pcall('STRLEN', key)

@@ -160,6 +160,6 @@ async fn what_a_server_says_is_shown_in_one_short_line() {
         "{said:?}"
     );
     let table = masters.to_string();
-    assert_eq!(table.lines().count(), 12, "{table}");
+    assert_eq!(table.lines().count(), 3, "{table}");
     assert!(table.len() < 2_000, "{table}");
 }

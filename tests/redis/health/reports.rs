@@ -247,18 +247,19 @@ async fn the_forecasts_know_the_replicas_of_a_master_that_refuses_writes() {
 }
 
 #[tokio::test]
-async fn only_a_client_without_sentinels_is_told_to_configure_them() {
+async fn a_replica_gets_one_remedy_that_holds_with_and_without_sentinels() {
     let fleet = Fleet::start(2).await;
     let sentinel = watching(fleet[0].addr().port(), &[]).await;
     let port = fleet[1].addr().port();
     fleet[0].run(&format!("REPLICAOF 127.0.0.1 {port}")).await;
     let direct = support::builder().masters([fleet[0].url()]);
     let watched = support::builder().sentinel(format!("redis://{GROUP}"), [sentinel.url()]);
-    for (builder, is_told) in [(direct, true), (watched, false)] {
+    for builder in [direct, watched] {
         let states = cold(builder).masters().await;
         assert_eq!(states.masters()[0].fault, Some(Fault::Replica));
         let report = states.to_string();
-        assert_eq!(report.contains("configure"), is_told, "{report}");
+        assert_eq!(report.matches("its primary").count(), 1, "{report}");
+        assert!(!report.contains("configure"), "{report}");
     }
 }
 

@@ -77,12 +77,26 @@ impl Link {
         Some(dial)
     }
 
-    /// Adds where sentinels or cluster nodes have found the server that can't be reached.
+    /// Adds where sentinels or cluster nodes have found the server that can't be reached. If no
+    /// server was ever reached, they may announce addresses of another network.
     pub(super) fn explain(&self, mut found: Diagnosis, server: &str) -> Diagnosis {
+        let may_be_misled = matches!(found.fault, Fault::Unreachable { .. })
+            && found.mistake.is_none()
+            && !self.master_info.has_met_server();
+        let remedy = match self.route.slot() {
+            _ if !may_be_misled => "",
+            Some(_) => {
+                "; if clients need another address, set cluster-announce-ip and cluster-announce-port on the nodes"
+            }
+            None => {
+                "; if clients need another address, give it to `sentinel monitor`, and set \
+                 replica-announce-ip and replica-announce-port on the servers"
+            }
+        };
         if let Fault::Unreachable { cause } | Fault::Untrusted { cause } = &mut found.fault
             && self.discovery.is_some()
         {
-            *cause = format!("found at {server}: {cause}").into();
+            *cause = format!("found at {server}: {cause}{remedy}").into();
         }
         found
     }

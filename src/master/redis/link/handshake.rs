@@ -155,7 +155,7 @@ async fn start_session(
 
     let run_id = info.run_id.clone();
     let lost = link.last_connection();
-    let address = dial.endpoint.name();
+    let address = dial.endpoint.name_in_redirects();
     let admission = async {
         tokio::try_join!(
             ping(&connection),
@@ -199,7 +199,11 @@ async fn start_session(
         }),
         tag: link.route.tag(),
         confirmed_at: confirmed_at.map(Mutex::new),
-        server_hash: fnv1a(run_id.as_ref().unwrap_or(link.route.address()).as_bytes()),
+        server_hash: fnv1a(
+            run_id
+                .unwrap_or_else(|| link.route.portable_address().into())
+                .as_bytes(),
+        ),
         continued_term: Default::default(),
         expects_switchover: AtomicBool::new(
             link.master_info.can_prove_switchover(&status)

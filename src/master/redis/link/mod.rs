@@ -164,10 +164,12 @@ impl Link {
     /// on it before the supervisor has noticed.
     fn queue(&self) -> MutexGuard<'_, SendQueue> {
         let mut queue = lock(&self.queue);
-        if let Some(&cause) = queue.session.as_ref().and_then(|open| open.ended.get()) {
+        if let Some(session) = &queue.session
+            && let Some(&cause) = session.ended.get()
+        {
+            queue.last_fault = Some(Fault::unreachable(session.describe_end(cause)).into());
             queue.session = None;
             queue.receipts.clear();
-            queue.last_fault = Some(Fault::unreachable(cause.to_string()).into());
             queue.liveness.oldest_unanswered = None;
             self.handle(&mut queue, Event::Lost(cause));
         }

@@ -3,9 +3,11 @@
 use ::redis::{cmd, from_redis_value};
 use tokio::time::timeout;
 
+use super::host_name::leads_to_unrelated_servers;
 use crate::master::Fault;
 use crate::master::read::{ClientList, ListedConnection};
 use crate::master::redis::link::Link;
+use crate::master::redis::server_info::UNRELATED_SERVERS_WARNING;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::settings::shared::ConnectionName;
@@ -37,6 +39,13 @@ pub(crate) async fn list(link: &Link) -> Result<ClientList, Fault> {
         database: link.route.database(),
         connections,
     })
+}
+
+/// Warns if the master's clients may be connected to different servers.
+pub(crate) async fn address_warning(link: &Link) -> Option<&'static str> {
+    let session = link.session().ok()?;
+    let is_split = leads_to_unrelated_servers(link, &session).await;
+    is_split.then_some(UNRELATED_SERVERS_WARNING)
 }
 
 /// `None` for a replica, a primary or a sentinel.

@@ -20,9 +20,6 @@ const NO_FALLBACK_SENTINEL: &str = "its other sentinels don't answer at the addr
 const INSECURE_TLS_WARNING: &str = "a URL has #insecure, so anyone on the network path can pose as the server and read the password: \
     set tls-ca-file instead, if you can get the authority's certificate";
 
-const REPLICA_WARNING: &str =
-    "if this address stays with a replica, configure its primary or its sentinels instead";
-
 const WRITE_ONLY_ACL_REMEDY: &str = "allow reading and writing their keys, with ~ in place of %W~";
 
 pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
@@ -54,9 +51,6 @@ pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
             ..MasterState::unconnected(link.route.address().clone(), fault)
         },
     };
-    if state.fault == Some(Fault::Replica) && link.discovery.is_none() {
-        state.warnings.push(REPLICA_WARNING.into());
-    }
     if link.route.skips_verification() {
         state.warn(Topic::Insecure, INSECURE_TLS_WARNING);
     }

@@ -154,6 +154,7 @@ fn parse_row((kind, left, words): KeyRow, now: u64) -> Content {
             Content::Shared(shares)
         }
         (4, _) => Content::Queue(words.iter().step_by(2).map(text).collect()),
+        (5, _) => Content::NoExpiry,
         _ => Content::Data,
     }
 }

@@ -223,6 +223,11 @@ impl Logins {
             .filter(Login::is_valid)
     }
 
+    /// Whether the server has ever accepted a login of this client.
+    pub(super) fn has_accepted(&self, server: &CredentialsRequest) -> bool {
+        lock(&self.accepted).contains_key(server)
+    }
+
     pub(super) fn accept(&self, server: CredentialsRequest, login: &Login) {
         lock(&self.accepted).insert(server, login.clone());
     }

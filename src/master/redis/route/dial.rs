@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Endpoint;
 use super::budget::{Budget, Outcome};
+use super::first_contact::IF_NO_TLS;
 use super::timeouts::ConnectionTimeouts;
 use crate::master::Fault;
 use crate::runtime::mutex::lock;
@@ -28,6 +29,8 @@ pub(crate) struct Dial {
     pub(super) timeouts: ConnectionTimeouts,
     pub(super) budget: Arc<Mutex<Budget>>,
     pub(super) is_under_way: bool,
+    /// This client has never logged in at the address, so the URL may be wrong.
+    pub(super) is_first_contact: bool,
     /// TCP has connected, so the server may be working on the handshake.
     pub(super) is_accepted: Arc<AtomicBool>,
 }
@@ -43,8 +46,14 @@ impl Dial {
         if let Ok(result) = timeout(self.timeouts.connect, &mut step).await {
             return result;
         }
-        let message = self.timeouts.describe_late_step();
-        if self.is_accepted.load(Relaxed) {
+        let is_accepted = self.is_accepted.load(Relaxed);
+        // On this host, TCP can connect before the dial first waits, which `watch_tcp` misses.
+        let has_tcp = is_accepted || self.endpoint.is_loopback();
+        let may_lack_tls = has_tcp && self.is_first_contact && self.endpoint.uses_tls();
+        let message = self
+            .timeouts
+            .describe_late_step(may_lack_tls.then_some(IF_NO_TLS));
+        if is_accepted {
             (self.on_late)(Fault::unreachable(&*message));
             if let Ok(result) = timeout_at(self.began + LONGEST_DIAL, step).await {
                 lock(&self.budget).answered_late_at = result.is_ok().then(Instant::now);

@@ -21,6 +21,7 @@ use super::crypto::CryptoSetup;
 use super::dial::{Dial, watch_tcp};
 use super::endpoint::{Endpoint, with_address};
 use super::files::FileError;
+use super::first_contact;
 use super::resolver::Resolver;
 use super::tls::{Tls, TlsFiles};
 use crate::master::redis::route::timeouts::ConnectionTimeouts;
@@ -40,6 +41,9 @@ use crate::settings::shared::ConnectionName;
 /// and is not preallocated. With the default of 50, a later command could overtake one that found
 /// the queue full (S7).
 const SEND_QUEUE_CAPACITY: usize = 1 << 20;
+
+/// How many addresses of one host name are compared.
+const MAX_COMPARED_ADDRESSES: usize = 8;
 
 /// Push messages and the disconnection event. With RESP2 there are neither, so only the next
 /// command detects a lost connection.
@@ -94,8 +98,31 @@ impl Dialer {
         self.begin_on(endpoint.name(), endpoint, priority)
     }
 
+    /// Begins a dial to each address of the endpoint's host name, if it has one. These dials have
+    /// budgets of their own, so that they delay no other.
+    pub(crate) async fn begin_at_each_address(&self, endpoint: &Endpoint) -> Vec<Dial> {
+        if !endpoint.has_host_name() {
+            return Vec::new();
+        }
+        let resolved = self.resolver.resolve(endpoint.info.addr(), None).await;
+        let ips = resolved.map(|resolved| resolved.ips()).unwrap_or_default();
+        let begin = |ip| {
+            let pinned = Endpoint {
+                ip: Some(ip),
+                ..endpoint.clone()
+            };
+            let account = format!("{} at {ip}", endpoint.name());
+            self.begin_on(account, &pinned, Priority::Trial)
+        };
+        ips.into_iter()
+            .take(MAX_COMPARED_ADDRESSES)
+            .filter_map(begin)
+            .collect()
+    }
+
     fn begin_on(&self, account: String, endpoint: &Endpoint, priority: Priority) -> Option<Dial> {
         let began = Instant::now();
+        let is_first_contact = !self.logins.has_accepted(&endpoint.credentials_request());
         let mut budgets = lock(&self.budgets);
         let budget = budgets
             .entry(account)
@@ -108,6 +135,7 @@ impl Dialer {
             timeouts: self.timeouts,
             budget: budget.clone(),
             is_under_way: true,
+            is_first_contact,
             is_accepted: Arc::default(),
         })
     }
@@ -141,7 +169,7 @@ impl Dialer {
                 Err(error) if !is_fresh && refusal::is_login_error(&error) => {
                     refused = Some((login, error))
                 }
-                Err(error) => return Err(login_fault(&error, &dial.endpoint, &login)),
+                Err(error) => return Err(login_fault(&error, &dial, &login)),
             }
         }
     }
@@ -155,6 +183,7 @@ impl Dialer {
             Ok(_) => {
                 self.logins
                     .accept(dial.endpoint.credentials_request(), login);
+                dial.is_first_contact = false;
                 Outcome::Unused
             }
             Err(error) if refusal::is_rejection(error) => Outcome::Rejected,
@@ -195,7 +224,7 @@ impl Dialer {
             return Ok(None);
         };
         if let Err(error) = self.log_in(&mut dial, &new).await {
-            let cause = login_fault(&error, endpoint, &new).fault.cause();
+            let cause = login_fault(&error, &dial, &new).fault.cause();
             return Err(Fault::Credentials { cause });
         }
         dial.succeed();
@@ -211,7 +240,9 @@ impl Dialer {
         info: &ConnectionInfo,
     ) -> RedisResult<(Connection, Pushes)> {
         let is_rejected = |result: &RedisResult<_>| matches!(result, Err(error) if !is_server_reply(error) && error.to_string().contains("certificate"));
-        let by_address = self.connect_resp3_or_resp2(dial, info, None).await;
+        let by_address = self
+            .connect_resp3_or_resp2(dial, info, dial.endpoint.ip)
+            .await;
         let (host, port) = dial.endpoint.address();
         if is_rejected(&by_address)
             && let Ok(ip) = host.parse()
@@ -358,9 +389,15 @@ fn was_closed(error: &RedisError) -> bool {
     error.is_connection_dropped() && !error.is_connection_refusal()
 }
 
-fn login_fault(error: &RedisError, endpoint: &Endpoint, login: &Login) -> Diagnosis {
-    let info = with_login(&endpoint.info, login);
-    refusal::login_fault(error, info.redis_settings().password())
+fn login_fault(error: &RedisError, dial: &Dial, login: &Login) -> Diagnosis {
+    if dial.is_first_contact
+        && let Some(cause) = first_contact::explain(error, dial.endpoint.uses_tls())
+    {
+        return Fault::unreachable(cause).into();
+    }
+    let info = with_login(&dial.endpoint.info, login);
+    let settings = info.redis_settings();
+    refusal::login_fault(error, settings.username(), settings.password())
 }
 
 fn with_login(info: &ConnectionInfo, login: &Login) -> ConnectionInfo {

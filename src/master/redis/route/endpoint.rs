@@ -1,5 +1,6 @@
 //! One server to connect to.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use ::redis::{ConnectionAddr, ConnectionInfo};
@@ -16,6 +17,8 @@ pub(crate) struct Endpoint {
     /// Configured host names that the certificate may carry, if the server was announced by IP
     /// address.
     pub(super) tls_names: Arc<[String]>,
+    /// If set, the host name is not looked up, and this address is dialled.
+    pub(super) ip: Option<IpAddr>,
     /// In simulations, opens the stream that replaces the TCP connection.
     #[cfg(feature = "testing")]
     pub(super) connector: Option<Arc<dyn crate::runtime::simulation::Connector>>,
@@ -27,6 +30,7 @@ impl Endpoint {
             info,
             is_sentinel: false,
             tls_names: Arc::default(),
+            ip: None,
             #[cfg(feature = "testing")]
             connector: None,
         }
@@ -51,7 +55,27 @@ impl Endpoint {
 
     /// The address as reports show it.
     pub(crate) fn name(&self) -> String {
+        display_address(self.info.addr())
+    }
+
+    /// The address as a `MOVED` error names it, without brackets around an IPv6 address.
+    pub(crate) fn name_in_redirects(&self) -> String {
         self.info.addr().to_string()
+    }
+
+    /// Whether dialling it needs a look-up.
+    pub(super) fn has_host_name(&self) -> bool {
+        #[cfg(feature = "testing")]
+        if self.connector.is_some() {
+            return false;
+        }
+        let is_socket = matches!(self.info.addr(), ConnectionAddr::Unix(_));
+        !is_socket && self.address().0.parse::<IpAddr>().is_err()
+    }
+
+    pub(super) fn is_loopback(&self) -> bool {
+        let (host, _) = self.address();
+        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
     pub(super) fn uses_tls(&self) -> bool {
@@ -72,6 +96,24 @@ impl Endpoint {
             port,
             is_sentinel: self.is_sentinel,
         }
+    }
+}
+
+/// The address as in a URL, where an IPv6 address has brackets.
+pub(super) fn display_address(address: &ConnectionAddr) -> String {
+    match address {
+        ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+            display_host_and_port(host, *port)
+        }
+        other => other.to_string(),
+    }
+}
+
+pub(super) fn display_host_and_port(host: &str, port: u16) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }
 

@@ -5,6 +5,7 @@
 //! | `mod.rs` | a master as configured: at a fixed address, behind sentinels, or a slot of a cluster |
 //! | `discovery/`, `node.rs`, `peers.rs`, `cluster.rs` | where a master that can move is now |
 //! | `dialer.rs`, `dial.rs`, `endpoint.rs` | opening a connection to any server |
+//! | `url.rs`, `pasted.rs`, `first_contact.rs` | URLs, and the causes of mistakes in them |
 //! | `budget.rs` | how often a server may be dialled |
 //! | `credentials.rs`, `tls.rs`, `files.rs` | passwords, tokens and certificates |
 //! | `crypto.rs` | the crypto provider of rustls |
@@ -18,7 +19,9 @@ mod dialer;
 mod discovery;
 mod endpoint;
 mod files;
+mod first_contact;
 mod node;
+mod pasted;
 mod peers;
 mod resolver;
 pub(super) mod timeouts;
@@ -41,6 +44,7 @@ pub(crate) use self::dialer::{Dialer, Dialled, Pushes, change_login};
 pub(crate) use self::discovery::Discovery;
 use self::discovery::DiscoveryGroup;
 pub(crate) use self::endpoint::Endpoint;
+use self::endpoint::display_address;
 pub(crate) use self::files::FileError;
 pub(crate) use self::tls::TlsFiles;
 use self::url::InvalidUrl;
@@ -62,7 +66,7 @@ impl Route {
         let info = client.get_connection_info();
         Self {
             endpoint: Box::new(Endpoint::new(info.clone())),
-            address: normalised(info.addr()).into(),
+            address: display_name(info.addr()).into(),
             group: None,
             slot: None,
         }
@@ -124,6 +128,14 @@ impl Route {
         &self.address
     }
 
+    /// The address in a form that clients of all releases agree on.
+    pub(crate) fn portable_address(&self) -> String {
+        match self.group {
+            Some(_) => self.address.to_string(),
+            None => normalised(self.endpoint.info.addr()),
+        }
+    }
+
     pub(crate) fn database(&self) -> i64 {
         self.endpoint.info.redis_settings().db()
     }
@@ -138,7 +150,7 @@ impl Route {
         ) {
             (Some(slot), _) => format!("slot-{slot}/{database}"),
             (None, Some(group)) => format!("{group}/{database}"),
-            (None, None) => format!("{}/{database}", self.address),
+            (None, None) => format!("{}/{database}", self.portable_address()),
         }
     }
 
@@ -210,6 +222,14 @@ impl Route {
     }
 }
 
+fn display_name(address: &ConnectionAddr) -> String {
+    match address {
+        ConnectionAddr::Unix(_) => normalised(address),
+        host => display_address(host).to_ascii_lowercase(),
+    }
+}
+
+/// The form in which clients compare addresses. It has no brackets around an IPv6 address.
 fn normalised(address: &ConnectionAddr) -> String {
     match address {
         // Paths are case-sensitive.

@@ -227,7 +227,7 @@ impl QueryWorker {
     }
 
     fn late(&self) -> Diagnosis {
-        Fault::unreachable(self.dialer.timeouts.describe_late_step()).into()
+        Fault::unreachable(self.dialer.timeouts.describe_late_step(None)).into()
     }
 }
 

@@ -3,6 +3,7 @@
 //! A look-up can block its thread for a long time, and can't be cancelled. In a runtime's blocking
 //! pool, the abandoned look-ups of one name would leave no thread for the others.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
@@ -45,6 +46,12 @@ impl Resolver {
         let server = server.to_string();
         let found = self.threads.run(&server, Handle::current(), look_up);
         Ok(Resolved(found.await??.collect()))
+    }
+}
+
+impl Resolved {
+    pub(super) fn ips(&self) -> BTreeSet<IpAddr> {
+        self.0.iter().map(SocketAddr::ip).collect()
     }
 }
 

@@ -17,10 +17,12 @@ pub(crate) struct ConnectionTimeouts {
 }
 
 impl ConnectionTimeouts {
-    /// The message for a step that has reached the connect timeout.
-    pub(crate) fn describe_late_step(self) -> String {
+    /// The message for a step that has reached the connect timeout. `first_remedy` comes before the
+    /// usual one.
+    pub(crate) fn describe_late_step(self, first_remedy: Option<&str>) -> String {
         let limit = Rounded(self.connect);
-        format!("no connection within {limit} (for a distant server, raise connect_timeout)")
+        let first = first_remedy.map_or_else(String::new, |remedy| format!("{remedy}; "));
+        format!("no connection within {limit} ({first}for a distant server, raise connect_timeout)")
     }
 
     /// The timeout for a credentials provider, which may need several connections of its own.

@@ -5,7 +5,8 @@ use ::redis::{
 };
 use thiserror::Error;
 
-use crate::master::redis::route::Route;
+use crate::master::redis::route::endpoint::display_address;
+use crate::master::redis::route::{Route, pasted};
 use crate::runtime::flush;
 use crate::runtime::log::{self, log, text};
 
@@ -69,8 +70,15 @@ fn is_scheme_char(character: char) -> bool {
 /// Validates the URL and makes a client for it. The error never quotes the URL, which may contain a
 /// password.
 fn client(url: &str) -> Result<Client, String> {
-    check_text(url)?;
-    let unreadable = |error| format!("{}; {EXPECTED}", without_detail(&error));
+    if url.is_empty() {
+        return Err("the URL is empty; look for an unset variable or a doubled comma".into());
+    }
+    if url.starts_with(['"', '\'', '[']) && !url.starts_with("[:") {
+        return Err("remove the quotes or brackets around the URL".into());
+    }
+    let explain = |reason| pasted::explain(url).map_or(reason, str::to_owned);
+    check_text(url).map_err(|reason| explain(reason.to_owned()))?;
+    let unreadable = |error| explain(format!("{}; {EXPECTED}", without_detail(&error)));
     let info = url.into_connection_info().map_err(unreadable)?;
     if !info.addr().is_supported() {
         return Err("this kind of address is not supported here".into());
@@ -93,7 +101,7 @@ fn client(url: &str) -> Result<Client, String> {
             log!(
                 WARN,
                 target: "redquorum::master::redis::url",
-                master = text(info.addr()),
+                master = text(display_address(info.addr())),
                 parameter = parameter.to_owned(),
                 "ignoring an unknown URL parameter"
             );
@@ -107,12 +115,6 @@ fn client(url: &str) -> Result<Client, String> {
 
 /// Finds the mistakes that parsing would hide, or would report without their cause.
 fn check_text(url: &str) -> Result<(), &'static str> {
-    if url.is_empty() {
-        return Err("the URL is empty; look for an unset variable or a doubled comma");
-    }
-    if url.starts_with(['"', '\'', '[']) {
-        return Err("remove the quotes or brackets around the URL");
-    }
     let Some((scheme, rest)) = url.split_once("://") else {
         return Ok(());
     };
@@ -128,9 +130,6 @@ fn check_text(url: &str) -> Result<(), &'static str> {
             );
         }
         "redis" | "rediss" | "valkey" | "valkeys" => {}
-        other if other.contains("sentinel") || other.contains("cluster") => {
-            return Err("use redis:// URLs in the setting `sentinel` or `cluster`");
-        }
         _ => return Ok(()),
     }
     let (authority, tail) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
@@ -141,7 +140,7 @@ fn check_text(url: &str) -> Result<(), &'static str> {
              (%40, %2F, %3F, %23)",
         )
     } else if host.contains(['$', '{', '}', '<', '>']) || host.starts_with('%') {
-        Err("the host or port is a variable or placeholder that was not replaced")
+        Err("the host or port is a variable or placeholder that was not replaced; give its value")
     } else if host.contains([',', ';']) || host.contains(char::is_whitespace) {
         Err("a URL has one host; give each master its own URL: redis://a,redis://b")
     } else if host.contains(['&', '=', '"', '\'', '(', ')', '*', '!', '`']) || !host.is_ascii() {

@@ -106,6 +106,14 @@ impl Info {
             .or_else(|| self.replid.clone().filter(|_| !self.is_replica))
     }
 
+    /// The id of a primary that is known never to have been a replica, and is no part of a cluster.
+    /// Two such servers don't share their data.
+    pub(crate) fn original_primary_id(&self) -> Option<Arc<str>> {
+        let may_be_related =
+            self.is_replica || self.is_promoted || self.hides_promotions || self.is_cluster_node;
+        self.run_id.clone().filter(|_| !may_be_related)
+    }
+
     /// A warning for each safety guarantee that this server can't give.
     pub(crate) fn warnings(&self) -> Vec<(Topic, Arc<str>)> {
         let mut warnings = Vec::new();

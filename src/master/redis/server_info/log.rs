@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -41,6 +42,8 @@ struct LoggedVote {
 #[derive(Debug, PartialEq)]
 enum VoteChange {
     Lost,
+    /// The first fault is a quarantine, with this time left.
+    Quarantine(Duration),
     QuarantineAfterOutage,
     Back,
 }
@@ -53,11 +56,11 @@ impl LoggedVote {
             self.last_failure = Some(now);
         }
         match fault {
-            Some(Fault::Quarantined { .. }) => {
+            Some(Fault::Quarantined { remaining }) => {
                 let change = if self.had_outage {
                     VoteChange::QuarantineAfterOutage
                 } else {
-                    VoteChange::Lost
+                    VoteChange::Quarantine(*remaining)
                 };
                 (!mem::replace(&mut self.had_quarantine, true)).then_some(change)
             }
@@ -148,6 +151,13 @@ impl VoteLog<'_> {
                 fault = fault.map(text),
                 "the master has no vote"
             ),
+            // On a new server, this is the first line that a user sees.
+            Some(VoteChange::Quarantine(remaining)) => log!(
+                WARN,
+                master = text(master),
+                "the server has just started or taken over, so it grants no locks for {} (restart_quarantine)",
+                Rounded(remaining)
+            ),
             // Log the quarantine, or the outage would seem to go on. Masters that fail together
             // return together, so only the first one logs it.
             Some(VoteChange::QuarantineAfterOutage) => {
@@ -183,8 +193,6 @@ impl Drop for VoteLog<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

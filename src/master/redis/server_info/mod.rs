@@ -7,6 +7,7 @@ mod pause;
 mod persistence;
 mod stamp;
 mod switchover;
+mod unrelated;
 
 use std::io;
 use std::sync::Arc;
@@ -22,6 +23,8 @@ use self::pause::StoredPause;
 pub(crate) use self::persistence::expiry_warning;
 use self::persistence::syncs_always;
 use self::stamp::Stamp;
+use self::unrelated::OriginalPrimary;
+pub(crate) use self::unrelated::UNRELATED_SERVERS_WARNING;
 use crate::core::{History, Moment, Overlaps, Quarantine, Replication, Sighting, Term};
 use crate::master::redis::route::Route;
 use crate::master::redis::wire::connection::Connection;
@@ -39,6 +42,7 @@ pub(crate) struct MasterInfo {
     master_index: usize,
     route: Route,
     history: Inherited<History>,
+    latest_original_primary: Inherited<Option<OriginalPrimary>>,
 }
 
 /// What the handshake of one connection found out about the server.
@@ -81,6 +85,7 @@ impl MasterInfo {
             master_index,
             route,
             history: Inherited::default(),
+            latest_original_primary: Inherited::default(),
         };
         master_info.lengthen_default_wait(master_info.overlaps(&Info::default()));
         master_info
@@ -138,6 +143,9 @@ impl MasterInfo {
         let mut warnings = info.warnings();
         let expiry = expiry_warning(connection, &info).await?;
         warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
+        if self.has_met_unrelated_server(&info, asked) {
+            warnings.push((Topic::Identity, UNRELATED_SERVERS_WARNING.into()));
+        }
         // The time is read after the answers, so the server is at least as old as they say.
         let mut status =
             self.record_server(info, stamp, pause, address, self.eligibility.clock.now())?;
@@ -151,6 +159,16 @@ impl MasterInfo {
             self.log.warn(*topic, warning);
         }
         Ok(status)
+    }
+
+    /// Records the server, and returns whether a fixed address has led to an unrelated one before.
+    fn has_met_unrelated_server(&self, info: &Info, asked: Moment) -> bool {
+        let now = self.eligibility.clock.now();
+        let found = OriginalPrimary::of(info, asked, now).filter(|_| self.route.group.is_none());
+        found.is_some_and(|found| {
+            let earlier = lock(&self.latest_original_primary).replace(found.clone());
+            earlier.is_some_and(|earlier| earlier.ran_beside(&found, now))
+        })
     }
 
     /// Whether the server on this connection still has the data and the failover topology that

@@ -92,6 +92,21 @@ impl Session {
         let _ = self.ended.set(cause);
     }
 
+    /// Whether the server is a node of a cluster, but is listed as an independent master.
+    pub(crate) fn is_cluster_node_used_alone(&self) -> bool {
+        self.status.is_cluster_node && self.tag.is_none()
+    }
+
+    /// Why the session has ended with this cause, as a message should give it.
+    pub(crate) fn describe_end(&self, cause: Cause) -> String {
+        match cause {
+            Cause::NotMaster if self.is_cluster_node_used_alone() => {
+                Fault::cluster_node().to_string()
+            }
+            cause => cause.to_string(),
+        }
+    }
+
     pub(crate) fn is_sharded(&self) -> bool {
         self.is_sharded.load(Ordering::Relaxed)
     }
@@ -368,6 +383,15 @@ impl Session {
         let mut reply = protocol::parse_reply(command, answer);
         match (&reply, error) {
             (Err(Fault::Broken { .. }), _) => self.end(Cause::Broken),
+            (Err(Fault::Rejected { cause }), Some(ServerError::Moved))
+                if self.is_cluster_node_used_alone() =>
+            {
+                self.handle_server_error(ServerError::Moved, cause);
+                reply = Err(Fault::rejected(
+                    cause,
+                    Some(Fault::cluster_node().to_string()),
+                ));
+            }
             (Err(Fault::Rejected { cause }), Some(error)) => {
                 self.handle_server_error(error, cause);
                 let remedy = permissions::remedy(error, command, &eligibility.key_prefix)

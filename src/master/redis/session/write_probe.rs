@@ -17,7 +17,7 @@ const SAMPLED_SLOTS: usize = 16;
 /// Checks whether the server accepts writes, and updates the session's `write_refusal`. Returns a
 /// warning if the ACL prevents the check.
 pub(crate) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, Diagnosis> {
-    let is_cluster_node_used_alone = session.status.is_cluster_node && session.tag.is_none();
+    let is_cluster_node_used_alone = session.is_cluster_node_used_alone();
     let prefix = &session.master_info.eligibility.key_prefix;
     let numbers = 0..if is_cluster_node_used_alone {
         SAMPLED_SLOTS
@@ -37,11 +37,9 @@ pub(crate) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, 
             session.end(Cause::Broken);
             Err(Fault::Broken { cause }.into())
         }
-        Some(ServerError::Moved) if is_cluster_node_used_alone => Err(Fault::Unusable {
-            cause: "it is one node of a cluster".into(),
-            remedy: "configure it under `cluster`, not `masters`",
+        Some(ServerError::Moved) if is_cluster_node_used_alone => {
+            Err(Fault::cluster_node().due_to(Mistake::ClusterNode))
         }
-        .due_to(Mistake::ClusterNode)),
         // An ACL may allow only the keys of certain locks.
         Some(ServerError::DeniedKey) => {
             let rule = permissions::lock_key_rule(prefix, session.tag.as_deref());

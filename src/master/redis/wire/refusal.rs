@@ -17,6 +17,16 @@ const NO_PASSWORD: &str = "the server needs a password (write the URL as redis:/
 const WRONG_PASSWORD: &str =
     "the user name or password is wrong, or the user is disabled (WRONGPASS)";
 const LOGIN_FAILED: &str = "authentication failed (check the user name and the password)";
+const ONLY_USER: &str = "the server needs a password, and the login has a user name but no password \
+    (a colon goes before the password: redis://:password@host)";
+const SPACE_IN_PASSWORD: &str = "white space before or after a password is part of it: remove it from \
+    the password file, provider or URL";
+const VARIABLE_AS_PASSWORD: &str =
+    "the password looks like a variable that was not replaced: give its value";
+
+const NO_SOCKET: &str =
+    "the socket does not exist (check that the server runs, and has this path as its unixsocket)";
+const NO_TLS: &str = "the server has no TLS at this port: use redis://, or its TLS port";
 
 /// The TLS alerts about a client's certificate, as rustls and OpenSSL name them.
 const CERTIFICATE_ALERTS: &[&str] = &[
@@ -56,10 +66,7 @@ pub(crate) struct NoProvider;
 
 impl NoProvider {
     fn is_cause_of(error: &RedisError) -> bool {
-        let shared = error
-            .source()
-            .and_then(|source| source.downcast_ref::<Arc<dyn Error + Send + Sync>>());
-        let inner = shared.and_then(|source| source.downcast_ref::<io::Error>()?.get_ref());
+        let inner = io_error(error).and_then(io::Error::get_ref);
         inner.is_some_and(|inner| inner.is::<Self>())
     }
 }
@@ -95,6 +102,9 @@ const TLS_REMEDIES: &[(&str, &str)] = &[
         "alert: ProtocolVersion",
         "allow TLS 1.3 on the server, or enable the feature tls12 of rustls",
     ),
+    // The answer to the first message was plain text.
+    ("corrupt message of type InvalidContentType", NO_TLS),
+    ("wrong version number", NO_TLS),
     ("CaUsedAsEndEntity", REISSUE_CERTIFICATE),
     ("UnsupportedCertVersion", REISSUE_CERTIFICATE),
     (
@@ -174,6 +184,9 @@ fn with_remedy(error: &RedisError) -> Fault {
         Some(ServerError::NoAuth) => Some(NO_PASSWORD),
         Some(ServerError::WrongPassword) => Some(WRONG_PASSWORD),
         _ if is_login_error(error) => Some(LOGIN_FAILED),
+        _ if io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => {
+            Some(NO_SOCKET)
+        }
         _ if error.is_connection_refusal() => {
             Some("the connection was refused (check that the server runs at this address)")
         }
@@ -244,17 +257,36 @@ fn tls_remedy(error: &RedisError) -> Option<&'static str> {
     }
 }
 
-/// Like [`connect_fault`], for an error that may be due to this password.
-pub(crate) fn login_fault(error: &RedisError, password: Option<&str>) -> Diagnosis {
+/// Like [`connect_fault`], for an error that may be due to this login.
+pub(crate) fn login_fault(
+    error: &RedisError,
+    user: Option<&str>,
+    password: Option<&str>,
+) -> Diagnosis {
     if !is_login_error(error) {
-        setup_step_fault(error, "+select")
-    } else if password.is_some_and(|password| password != password.trim()) {
-        Fault::unreachable(format!(
-            "{} (white space before or after a password is part of it: remove it from the password file, provider or URL)",
-with_remedy(error))).due_to(Mistake::Login)
-    } else {
-        connect_fault(error)
+        return setup_step_fault(error, "+select");
     }
+    let with_hint = |hint| format!("{} ({hint})", with_remedy(error));
+    let cause = match password {
+        None if user.is_some() => ONLY_USER.to_owned(),
+        Some(password) if password != password.trim() => with_hint(SPACE_IN_PASSWORD),
+        Some(password) if is_variable(password) => with_hint(VARIABLE_AS_PASSWORD),
+        _ => return connect_fault(error),
+    };
+    Fault::unreachable(cause).due_to(Mistake::Login)
+}
+
+/// Whether the text is a variable, as a shell or Kubernetes writes one.
+fn is_variable(text: &str) -> bool {
+    text.starts_with("${") && text.ends_with('}') || text.starts_with("$(") && text.ends_with(')')
+}
+
+/// The I/O error behind this one, which the redis crate keeps in an `Arc`.
+pub(crate) fn io_error(error: &RedisError) -> Option<&io::Error> {
+    let shared = error
+        .source()?
+        .downcast_ref::<Arc<dyn Error + Send + Sync>>()?;
+    shared.downcast_ref()
 }
 
 pub(crate) fn is_login_error(error: &RedisError) -> bool {

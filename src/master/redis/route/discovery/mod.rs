@@ -12,7 +12,7 @@ use futures::{FutureExt, Stream};
 use tokio::time::Instant;
 
 use self::group_state::AgreedPrimary;
-use super::endpoint::Address;
+use super::endpoint::{Address, display_host_and_port};
 use super::node::{DiscoveryQuery, Node, Response};
 use super::{Dialer, Endpoint};
 use crate::core::Moment;
@@ -162,7 +162,9 @@ fn not_found(what: &str, mut faults: Vec<(Address, Diagnosis)>) -> Diagnosis {
     }
     let quoted = faults.iter().take(MAX_QUOTED_FAULTS);
     let quoted: Vec<_> = quoted
-        .map(|((host, port), found)| format!("{host}:{port}: {}", found.fault))
+        .map(|((host, port), found)| {
+            format!("{}: {}", display_host_and_port(host, *port), found.fault)
+        })
         .collect();
     let mistakes = faults.iter().map(|(_, found)| found.mistake);
     let mistake_of_all = mistakes.reduce(Option::and).flatten();

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use super::group_state::AgreedPrimary;
 use super::{Discovery, MAX_LEARNED_NODES, not_found};
 use crate::core::Moment;
-use crate::master::redis::route::endpoint::Address;
+use crate::master::redis::route::endpoint::{Address, display_host_and_port};
 use crate::master::redis::route::node::{Node, Response};
 use crate::master::redis::route::peers::Peers;
 use crate::master::{Diagnosis, Fault};
@@ -44,7 +44,7 @@ impl Discovery {
                 let asked = vote.asked;
                 faults.push((
                     sentinel,
-                    Fault::unreachable(format!("{}:{}", primary.0, primary.1)).into(),
+                    Fault::unreachable(display_host_and_port(&primary.0, primary.1)).into(),
                 ));
                 let agreed = votes.entry(primary.clone()).or_default();
                 agreed.push(vote);
@@ -70,7 +70,9 @@ impl Discovery {
     fn vote(&self, response: Response, is_listed: bool) -> Result<SentinelVote, Fault> {
         let primary = from_redis_value_ref(&response.value).map_err(|_| {
             let name = self.group.name.as_deref().unwrap_or_default();
-            Fault::unreachable(format!("knows no {name:?}"))
+            Fault::unreachable(format!(
+                "knows no {name:?} (use a name that SENTINEL MASTERS lists)"
+            ))
         })?;
         match &response.peers {
             Some(peers) => {

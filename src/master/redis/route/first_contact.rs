@@ -1,0 +1,40 @@
+//! Explains a dial that got no answer in the Redis protocol, at an address where this client has
+//! never logged in. The URL's scheme or port is then the likely cause.
+//!
+//! The client never tries the other scheme to find out, because that could send a password without
+//! TLS. So the remedies are conditional.
+
+use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+
+use ::redis::{ErrorKind, RedisError};
+
+use crate::master::redis::wire::refusal::io_error;
+
+/// The remedy for a TLS dial that is late. Redis waits for the end of what it takes for a command.
+pub(super) const IF_NO_TLS: &str = "if the server has no TLS at this port, use redis://";
+
+pub(super) fn explain(error: &RedisError, uses_tls: bool) -> Option<String> {
+    let kind = io_error(error).map(std::io::Error::kind);
+    let (cause, remedy) = match kind {
+        Some(BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof) => (
+            "the server closed the connection at once",
+            if uses_tls {
+                "if it demands a client certificate, set tls-cert-file and tls-key-file; \
+                 if it has no TLS at this port, use redis://"
+            } else {
+                "if it expects TLS, use rediss://; if it is a proxy such as twemproxy, \
+                 use the server behind it"
+            },
+        ),
+        _ if error.kind() == ErrorKind::Parse => (
+            "the server's answer is not in the Redis protocol",
+            if uses_tls {
+                "check the port"
+            } else {
+                "check the port; if it expects TLS, use rediss://"
+            },
+        ),
+        _ => return None,
+    };
+    Some(format!("{cause} ({remedy})"))
+}
