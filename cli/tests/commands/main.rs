@@ -24,6 +24,7 @@ mod released;
 mod resources;
 mod risks;
 mod session;
+mod setup_mistakes;
 mod shell;
 mod slow_scan;
 mod strict;
