@@ -76,7 +76,11 @@ pub async fn show(
     let faults: Vec<_> = faults
         .map(|(master, fault)| format!("{master}: {fault}"))
         .collect();
-    let warnings = [states.warnings_with_topics(), clients.warnings.clone()].concat();
+    let warnings = [
+        states.warnings_with_topics(),
+        clients.warnings_with_topics.clone(),
+    ]
+    .concat();
     let unaccepted = Unaccepted::among(&warnings, config, accepted);
     let json = json!({
         "clients": clients.groups.iter().map(group_json).collect::<Value>(),

@@ -302,8 +302,9 @@ impl Redlock {
         let masters = self.coordinator.masters(&Handle::current());
         let warnings = join_all(masters.all.iter().map(|master| master.address_warning())).await;
         for (master, warning) in masters.all.iter().zip(warnings) {
-            let warning = warning.map(|warning| format!("{}: {warning}", master.address()));
-            clients.warnings.extend(warning.map(Warning::mistake));
+            if let Some(warning) = warning {
+                clients.warn(Warning::mistake(format!("{}: {warning}", master.address())));
+            }
         }
         clients
     }

@@ -223,7 +223,8 @@ impl<K: Kind> Once<K> {
     /// second. That takes the wait to five or six seconds if the master's last replies took a second.
     ///
     /// While 256 other jobs of this client wait for such a master, the request waits before it
-    /// takes its lock, except in the last second of `wait`.
+    /// takes its lock. It does not in the last second of `wait`, or if it has a
+    /// [`max_outage`](Request::max_outage) or a limited number of attempts.
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.request = self.request.wait(wait);
         self
