@@ -12,7 +12,6 @@ use redquorum::{AdminError, ConfigError, LockError};
 use rustix::io::Errno;
 use thiserror::Error;
 
-use crate::quote::quote;
 use crate::resources::Shortage;
 
 /// The section of `--help` on exit statuses.
@@ -54,7 +53,7 @@ pub enum Exit {
     /// The lock's name, and a description of the run.
     #[error("{0:?} has already run {1}, or is running; `redquorum who` shows its marker")]
     AlreadyRan(String, String),
-    /// The same if only a success counts.
+    /// The same for `--done-exit-code`, which has made sure that the run succeeded.
     #[error("{0:?} has already run {1}; `redquorum who` shows its marker")]
     Done(String, String),
     /// The lock's name, a description of the run, and the label of the host that is running it.
@@ -153,10 +152,7 @@ fn program_remedy(program: &OsStr, error: &io::Error) -> String {
         // glibc passes such a file to the shell, but musl does not.
         "; if it is a script, make #!/bin/sh its first line".to_owned()
     } else if has_shell_syntax && !Path::new(program).exists() {
-        format!(
-            "; a command line needs a shell: -- sh -c {}",
-            quote(program.as_bytes())
-        )
+        "; a command line needs a shell: put `sh -c` before it, after the two dashes".to_owned()
     } else {
         String::new()
     }

@@ -391,5 +391,10 @@ fn lacks_fencing_support(error: &LockError) -> bool {
 
 /// Whether the masters that had no vote could make a quorum once they are connected.
 fn may_be_connecting(error: &LockError) -> bool {
-    matches!(error.cause(), LockError::NoQuorum { .. }) && !error.is_permanent()
+    let LockError::NoQuorum { report, .. } = error.cause() else {
+        return false;
+    };
+    // A new request would take the key that this one has left for a holder.
+    let mut faults = report.masters().iter().map(|master| &master.fault);
+    !error.is_permanent() && !faults.any(|fault| *fault == Some(Fault::Leftover))
 }

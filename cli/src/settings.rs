@@ -95,7 +95,7 @@ pub struct Settings {
     #[arg(long, global = true, value_name = "PREFIX")]
     key_prefix: Option<String>,
     /// The longest TTL of any client. A master that restarts grants no lock for this long, so all
-    /// clients need the same value. Default: the TTL.
+    /// clients need the same value. Default: the TTL. A value under 10s also sets the TTL, unless you do.
     #[arg(long, global = true, value_name = "DURATION", env = "REDQUORUM_MAX_TTL", value_parser = optional_duration)]
     max_ttl: Option<OptionalDuration>,
     /// Let a master vote at most this long after a restart or failover. A holder that takes longer

@@ -11,6 +11,8 @@ const RUN: &str = "to run a program under a lock: redquorum run [OPTIONS] NAME -
 
 const PROGRAM: &str = "the program comes after two dashes: redquorum run NAME -- PROGRAM ARGUMENTS";
 
+const SHELL: &str = "a command line needs a shell: redquorum run NAME -- sh -c 'a && b'";
+
 const COMMAND_LINE: &str =
     "-c names the config file; run a command line with: redquorum run NAME -- sh -c 'a && b'";
 
@@ -30,7 +32,7 @@ pub fn explain(mut error: clap::Error) -> clap::Error {
     if let Some(tip) = tip(&error) {
         suggest(&mut error, tip);
     }
-    without_urls(without_hidden_subcommands(error))
+    without_secrets(without_hidden_subcommands(error))
 }
 
 fn tip(error: &clap::Error) -> Option<&'static str> {
@@ -106,14 +108,25 @@ fn without_hidden_subcommands(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// clap quotes a stray argument. After `--masters URL URL` that would print a password.
-fn without_urls(mut error: clap::Error) -> clap::Error {
+fn is_command_line(argument: &str, kind: ErrorKind) -> bool {
+    kind == ErrorKind::UnknownArgument && !argument.starts_with('-') && argument.contains(' ')
+}
+
+/// clap quotes a stray argument. That would print the password in a quoted command line, or after
+/// `--masters URL URL`.
+fn without_secrets(mut error: clap::Error) -> clap::Error {
     for kind in [
         ContextKind::InvalidArg,
         ContextKind::InvalidSubcommand,
         ContextKind::InvalidValue,
     ] {
-        if matches!(error.get(kind), Some(ContextValue::String(text)) if text.contains("://")) {
+        let Some(ContextValue::String(text)) = error.get(kind) else {
+            continue;
+        };
+        if kind == ContextKind::InvalidArg && is_command_line(text, error.kind()) {
+            error.insert(kind, ContextValue::String("<COMMAND LINE>".to_owned()));
+            suggest(&mut error, SHELL);
+        } else if text.contains("://") {
             error.insert(kind, ContextValue::String("<URL>".to_owned()));
             suggest(
                 &mut error,

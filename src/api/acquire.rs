@@ -84,7 +84,8 @@ impl<K: Kind> Request<K> {
     ///
     /// The request still uses its [`wait`](Self::wait), 15 s by default, to outlast a stall, a
     /// restart or a failover of the masters. If several clients ask for a free lock meanwhile, one
-    /// of them gets it.
+    /// of them gets it. A restarted server grants no locks for another 11 s, so set a longer wait if
+    /// yours can be down for over 4 s.
     ///
     /// ```no_run
     /// # async fn send_reminders() {}
@@ -99,17 +100,19 @@ impl<K: Kind> Request<K> {
     /// ```
     ///
     /// **Skip the work only if the error [`is_busy`](LockError::is_busy).** After any other error,
-    /// perhaps nobody is doing the work. If the masters stay away, the error is `WaitedTooLong`, and
-    /// its cause is never `Taken`.
+    /// perhaps nobody is doing the work. Masters that stay away give an error at the end of the
+    /// wait, or as soon as it is certain that their quarantine outlasts the wait.
     ///
     /// **If you await a guard, keep it in a variable.** `if request.await.is_ok()` and
     /// `let _ = request.await?` drop it at once, so the work runs without the lock.
     ///
     /// The option works with every kind of lock. For a job, set it before [`once`](Request::once).
-    /// A lock counts as busy whenever it does for [`try_once`](Self::try_once), and that answer
-    /// takes as many round trips. After a fault it takes one more, which makes sure that the key is
-    /// not from one of the request's own unanswered attempts. Masters that forbid scripts don't
-    /// allow that check.
+    /// As with [`try_once`](Self::try_once), a read lock is also busy while a writer waits, and
+    /// `some_of` while another such request collects its permits.
+    ///
+    /// The answer "busy" takes as many round trips as with `try_once`. After a fault, the request
+    /// reads its keys and tries once more, so that the key of its own unanswered attempt never counts
+    /// as a holder. It can't read them if the masters forbid scripts, `PTTL` or `TIME`.
     ///
     /// A client that asks after the holder has finished gets the lock too. That is likely for short
     /// work after an outage, because clients then retry at different moments. If the work must not
@@ -117,7 +120,8 @@ impl<K: Kind> Request<K> {
     ///
     /// In an outage, the `fail_if_busy` requests of a client take turns, so that together they
     /// retry about 20 times a second at most. Once a retry gets an answer, all of them go on.
-    /// [`max_outage`](Self::max_outage) and [`retry`](Self::retry) apply as for other requests.
+    /// A request with a limited [number of attempts](Self::retry) does not wait for its turn.
+    /// [`max_outage`](Self::max_outage) applies as for other requests.
     #[doc(alias("skip_if_locked", "nonblock", "nowait", "try_lock"))]
     pub fn fail_if_busy(mut self) -> Self {
         self.options.fail_if_busy = true;

@@ -37,7 +37,7 @@ pub(crate) async fn run(
     // 1. Read the clock, and send the command to all masters in parallel.
     let mut claim = send_to_all(target, take);
     on_sent();
-    progress.record_sent(claim.token());
+    progress.record_sent(&claim);
 
     // 2. Count the grants, until a quorum is reached or is out of reach.
     let wait = progress.attempt_timeout();

@@ -49,7 +49,7 @@ pub struct RoundReport {
     masters: Box<[MasterReport]>,
     /// The masters refused because of a value that this library did not write.
     pub(crate) met_foreign_value: bool,
-    /// The key that made a request fail with `NotALock` has no expiry.
+    /// The key that made a request fail with `NotALock` is a string without an expiry.
     pub(crate) met_key_without_expiry: bool,
     /// The report may be stale: the masters did not answer the last attempt before the wait ended.
     pub(crate) is_outdated: bool,

@@ -165,14 +165,13 @@ fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> V
         }
         if service[0].has_same_prefix {
             // A group that differs from the largest has been named already.
-            let compared = if warnings.len() > known_warnings {
-                1
-            } else {
-                service.len()
-            };
+            let do_services_agree = warnings.len() == known_warnings;
+            let compared = if do_services_agree { service.len() } else { 1 };
             warnings.extend(service[..compared].iter().find_map(|other| {
                 let text = disagreement(own, other)?;
-                let remedy = how_to_agree(&own.settings, &other.settings).unwrap_or_default();
+                // If the services disagree, either may be the one with the wrong settings.
+                let remedy = how_to_agree(&own.settings, &other.settings);
+                let remedy = remedy.filter(|_| do_services_agree).unwrap_or_default();
                 Some(format!(
                     "`redquorum run` needs the services' settings, but {text}{remedy}"
                 ))

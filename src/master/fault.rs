@@ -121,9 +121,11 @@ pub enum Fault {
         /// The server's own words, and the remedy.
         cause: Arc<str>,
     },
-    /// It refused a [`fail_if_busy`](crate::Request::fail_if_busy) request after a fault, but no
-    /// other holder was found. The key goes with its release, or when it expires.
-    #[error("it had a key that no holder was found for, such as that of an unanswered attempt")]
+    /// A [`fail_if_busy`](crate::Request::fail_if_busy) request has found the key of an attempt that
+    /// failed: its own, or a rival's in a tie. The key goes with its release, or when it expires.
+    #[error(
+        "the key of a failed attempt is still there (try again once it is released or has expired)"
+    )]
     Leftover,
 }
 

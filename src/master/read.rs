@@ -30,7 +30,7 @@ pub(crate) enum Content {
     Free,
     /// A long string or another type, which no request waits for.
     Data,
-    /// Any key without an expiry. It counts as data, because waiting for it might never end.
+    /// A string without an expiry. It counts as data, because waiting for it might never end.
     NoExpiry,
     /// A short string with an expiry, whoever wrote it.
     Exclusive(Share),

@@ -1,13 +1,15 @@
-//! Keeps a [`fail_if_busy`](crate::Request::fail_if_busy) request from taking its own key for a
-//! holder.
+//! Keeps a [`fail_if_busy`](crate::Request::fail_if_busy) request from taking the key of a failed
+//! attempt for a holder.
 //!
 //! A master may execute a `SET` whose reply never arrives. Usually the release gets there before the
 //! next attempt (S7), but not if the release was lost or rejected and awaits its retry. If every
-//! requester then gave up, nobody would do the work. So after a fault, the request believes a
-//! refusal only if a read shows another holder.
+//! requester then gave up, nobody would do the work.
+//!
+//! So after a fault, a request believes a refusal only if reads before and after that refusal show
+//! none of its own tokens. It may still give way to a rival's leftover, because that rival goes on.
 
-use std::collections::VecDeque;
-use std::slice;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use tokio::time::timeout;
 
@@ -15,101 +17,144 @@ use super::progress::WaitProgress;
 use crate::core::{Vote, fnv1a};
 use crate::error::LockError;
 use crate::master::Fault;
-use crate::master::read::Query;
+use crate::master::read::{Content, Query};
 use crate::round::claim::Claim;
-use crate::round::read::{Copies, Reading, Verdict};
+use crate::round::read::Reading;
 
 /// How many of its latest tokens a request remembers: those of a quarter of an hour of retries.
 const REMEMBERED_TOKENS: usize = 16_384;
 
-/// The tokens that one request has sent.
+/// Why a refusal may not be due to a holder.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Doubt {
+    #[default]
+    None,
+    /// There was a fault, but a read has since shown none of the request's tokens.
+    Checked,
+    /// There was a fault, or a token that no quorum showed.
+    Unchecked,
+    /// The votes were still split when the time for undecided attempts ended.
+    Tied,
+}
+
+/// The keys and tokens that one request has sent.
 #[derive(Default)]
-pub(super) struct SentTokens {
-    hashes: VecDeque<u64>,
-    /// A master has failed to answer an attempt, so it may have one of these tokens.
-    may_be_left: bool,
+pub(super) struct Leftovers {
+    keys: BTreeSet<Arc<[u8]>>,
+    token_hashes: VecDeque<u64>,
+    pub(super) doubt: Doubt,
 }
 
-impl SentTokens {
-    pub(super) fn push(&mut self, token: &str) {
-        if self.hashes.len() == REMEMBERED_TOKENS {
-            self.hashes.pop_front();
+impl Leftovers {
+    pub(super) fn record_sent(&mut self, claim: &Claim) {
+        if self.token_hashes.len() == REMEMBERED_TOKENS {
+            self.token_hashes.pop_front();
         }
-        self.hashes.push_back(fnv1a(token.as_bytes()));
+        self.token_hashes.push_back(hash(claim.token().as_str()));
+        self.keys.insert(claim.key.clone());
     }
 
-    fn contains(&self, token: &str) -> bool {
-        self.hashes.contains(&fnv1a(token.as_bytes()))
-    }
-}
-
-/// Turns `Taken` into `NoQuorum` if the attempt of `claim` may have been refused by the keys of
-/// failed attempts.
-pub(super) async fn rule_out(
-    claim: &Claim,
-    refused: LockError,
-    progress: &WaitProgress,
-) -> LockError {
-    let is_unanswered =
-        |fault: &Fault| matches!(fault, Fault::Broken { .. } | Fault::TimedOut { .. });
-    let has_failed_before = progress.attempts() > 0;
-    let is_in_doubt = progress.with_sent_tokens(|sent| {
-        let is_in_doubt = has_failed_before || sent.may_be_left;
-        let report = refused.report();
-        sent.may_be_left |= report.is_some_and(|report| report.has_fault(is_unanswered));
-        is_in_doubt
-    });
-    match refused {
-        LockError::Taken {
-            resource,
-            needed,
-            elapsed,
-            mut report,
-            ..
-        } if is_in_doubt && !has_another_holder(claim, progress).await => {
-            for master in 0..report.masters().len() {
-                if report.masters()[master].vote == Some(Vote::No) {
-                    report.set_fault(master, Fault::Leftover);
-                }
-            }
-            LockError::NoQuorum {
-                resource,
-                needed,
-                elapsed,
-                report,
-            }
+    /// A fault that lasts, such as one dead master, does not undo a check. The request would
+    /// otherwise never believe a refusal.
+    pub(super) fn record_doubt(&mut self, doubt: Doubt) {
+        if self.doubt == Doubt::None || doubt == Doubt::Tied {
+            self.doubt = doubt;
         }
-        other => other,
     }
 }
 
-/// Reads the key, and returns whether another client may hold the lock.
-///
-/// The answer is no while any master has an earlier token of this request, even beside other tokens.
-/// Those may be the leftovers of rivals, which are giving way to this request's token.
-async fn has_another_holder(claim: &Claim, progress: &WaitProgress) -> bool {
-    let masters = claim.masters();
+fn hash(token: &str) -> u64 {
+    fnv1a(token.as_bytes())
+}
+
+/// What follows a failed try.
+pub(super) enum Next {
+    /// The request fails with this error.
+    Fail(LockError),
+    /// The request tries again at once.
+    TryAgain,
+    /// The request goes on as after an outage, with this error.
+    Wait(LockError),
+}
+
+/// Decides whether `refused` stands. The request must have released all its locks.
+pub(super) async fn review(refused: LockError, progress: &WaitProgress) -> Next {
+    let doubt = progress.with_leftovers(|leftovers| leftovers.doubt);
+    let faults = match (doubt, refused.report()) {
+        (Doubt::None, _) | (_, None) => return Next::Fail(refused),
+        (Doubt::Tied, Some(report)) => {
+            let votes = report.masters().iter().enumerate();
+            let refusers = votes.filter(|(_, master)| master.vote == Some(Vote::No));
+            Vec::from_iter(refusers.map(|(master, _)| (master, Fault::Leftover)))
+        }
+        _ => find_own_tokens(progress).await,
+    };
+    progress.with_leftovers(|leftovers| leftovers.doubt = Doubt::Checked);
+    if !faults.is_empty() {
+        Next::Wait(into_no_quorum(refused, faults))
+    } else if doubt == Doubt::Checked {
+        Next::Fail(refused)
+    } else {
+        Next::TryAgain
+    }
+}
+
+/// Reads all keys of the request, and returns the masters that have one of its tokens. Without a
+/// quorum of answers, it also returns the masters that have not answered.
+async fn find_own_tokens(progress: &WaitProgress) -> Vec<(usize, Fault)> {
+    let masters = &progress.masters();
+    let keys = progress.with_leftovers(|leftovers| Vec::from_iter(leftovers.keys.clone()));
     let query = Query {
-        keys: slice::from_ref(&claim.key),
+        keys: &keys,
         all_members: true,
-        voting_on: Some(claim.ttl()),
-        timeout: progress.round_timeout(masters, claim.ttl().as_duration()),
+        voting_on: None,
+        timeout: progress.round_timeout(masters, masters.settings.ttl),
     };
     let mut reading = Reading::new(masters, masters.every(), query);
-    let _ = timeout(query.timeout, reading.decide(Reading::is_decided)).await;
-    if !reading.has_quorum() {
-        // Masters that forbid scripts can never be read, so their refusal has to stand.
-        return reading.faults.iter().any(|(_, fault)| fault.is_permanent());
+    let _ = timeout(query.timeout, reading.decide(|_| false)).await;
+    let own = progress.with_leftovers(|sent| BTreeSet::from_iter(sent.token_hashes.clone()));
+    let is_clean = |content: &Content| {
+        let mut shares = content.shares().iter();
+        !shares.any(|share| own.contains(&hash(&share.token)))
+    };
+    let answered = reading.masters_with_only(|_| true);
+    let with_token = answered.without(reading.masters_with_only(is_clean));
+    let mut faults = Vec::from_iter(with_token.iter().map(|master| (master, Fault::Leftover)));
+    // An ACL may forbid reads for good. The refusal then has to stand without them.
+    let forbidden = reading.faults.iter();
+    let forbidden = forbidden.filter(|(_, fault)| fault.is_permanent()).count();
+    if !masters
+        .settings
+        .quorum
+        .is_met_by(answered.len() + forbidden)
+    {
+        for master in masters.every().without(answered).iter() {
+            let after = query.timeout;
+            let known = masters.all[master].outage();
+            faults.push((master, known.unwrap_or(Fault::TimedOut { after })));
+        }
     }
-    reading.views().any(|view| {
-        let unanswered = masters.all.len() - view.answers;
-        let is_earlier = |copies: &&Copies<'_>| copies.token != claim.token().as_str();
-        let (own, others): (Vec<_>, Vec<_>) = view
-            .tokens
-            .iter()
-            .filter(is_earlier)
-            .partition(|copies| progress.with_sent_tokens(|sent| sent.contains(copies.token)));
-        let may_be_held = others.iter().any(|copies| copies.has_quorum(unanswered));
-        view.verdict() == Verdict::Data || own.is_empty() && may_be_held
-    })
+    faults
+}
+
+fn into_no_quorum(refused: LockError, faults: Vec<(usize, Fault)>) -> LockError {
+    let LockError::Taken {
+        resource,
+        needed,
+        elapsed,
+        mut report,
+        ..
+    } = refused
+    else {
+        return refused;
+    };
+    for (master, fault) in faults {
+        report.set_fault(master, fault);
+    }
+    LockError::NoQuorum {
+        resource,
+        needed,
+        elapsed,
+        report,
+    }
 }

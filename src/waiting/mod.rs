@@ -17,7 +17,7 @@
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `undecided.rs` | retries of a request that does not wait for a holder |
 //! | `recount.rs` | waits for late replies, to tell a busy lock from an outage |
-//! | `leftovers.rs` | keeps a `fail_if_busy` request from taking its own key for a holder |
+//! | `leftovers.rs` | keeps a `fail_if_busy` request from taking the key of a failed attempt for a holder |
 //! | `outage.rs` | lets a request with a `max_outage` notice an outage, and give up |
 //! | `marker.rs` | lets a `once` request stop waiting if its job has run |
 //! | `limits.rs` | how long and how often a request may try |

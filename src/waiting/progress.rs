@@ -10,15 +10,15 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::leftovers::SentTokens;
+use super::leftovers::{self, Doubt, Leftovers, Next};
 use super::limits::WaitLimits;
 use super::outage::OutageLimit;
 use crate::coordinator::events::Event;
 use crate::coordinator::lock_status::LockStatus;
 use crate::coordinator::{Coordinator, Masters};
 use crate::error::{LockError, as_text};
-use crate::format::token::Token;
 use crate::master::Fault;
+use crate::round::claim::Claim;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
@@ -69,7 +69,7 @@ struct RetryState {
     /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
     last_busy_error: Option<Box<LockError>>,
     /// Only a `fail_if_busy` request has these.
-    sent_tokens: Option<Box<SentTokens>>,
+    leftovers: Option<Box<Leftovers>>,
 }
 
 /// The backoff between two attempts of a *paced* request, which is a request whose number of
@@ -124,21 +124,22 @@ impl WaitProgress {
         F: Future<Output = Result<T, Failure>>,
     {
         loop {
-            match run().await {
+            let refused = match run().await {
                 Ok(held) => {
                     self.record_decided();
                     return Ok(held);
                 }
-                Err(Failure::Final(
-                    error @ (LockError::NoQuorum { .. } | LockError::ValidityUsedUp { .. }),
-                )) if self.limits.fails_if_busy => self.record_refusal(error)?,
-                Err(Failure::Final(error)) => {
-                    if error.is_busy() {
-                        self.record_decided();
-                    }
-                    return Err(error);
-                }
-                Err(Failure::Retry(error)) => self.record_refusal(error)?,
+                Err(Failure::Retry(error)) => error,
+                Err(Failure::Final(error)) if !self.limits.fails_if_busy => return Err(error),
+                Err(Failure::Final(error)) => match Box::pin(self.review(error)).await {
+                    Next::Fail(error) => return Err(error),
+                    Next::TryAgain => continue,
+                    Next::Wait(error) => error,
+                },
+            };
+            self.record_refusal(refused)?;
+            if self.limits.fails_if_busy {
+                self.with_leftovers(|leftovers| leftovers.doubt = Doubt::Unchecked);
             }
             let delay = match self.pause() {
                 Some(pause) => pause.ends - Instant::now(),
@@ -151,12 +152,25 @@ impl WaitProgress {
         }
     }
 
+    /// Decides what follows a failed try of a `fail_if_busy` request.
+    async fn review(&self, error: LockError) -> Next {
+        let next = match error {
+            LockError::NoQuorum { .. } | LockError::ValidityUsedUp { .. } => Next::Wait(error),
+            LockError::Taken { .. } => leftovers::review(error, self).await,
+            _ => Next::Fail(error),
+        };
+        if matches!(&next, Next::Fail(error) if error.is_busy()) {
+            self.record_decided();
+        }
+        next
+    }
+
     /// Takes turns with the other `fail_if_busy` requests of this process, which have no queue that
     /// would limit their retries in an outage.
     async fn until_turn_to_retry(&self) {
         #[cfg(feature = "metrics")]
         let _waiting_gauge = crate::metrics::GaugeGuard::waiting();
-        let masters = self.coordinator.masters(&Handle::current());
+        let masters = self.masters();
         let turn = masters.local_queues.outage_retries.until_turn();
         let _ = timeout(self.left().min(self.outage().left()), turn).await;
     }
@@ -164,20 +178,31 @@ impl WaitProgress {
     /// If this `fail_if_busy` request has outlasted an outage, lets the others retry at once.
     fn record_decided(&self) {
         if self.limits.fails_if_busy && self.attempts() > 0 {
-            let masters = self.coordinator.masters(&Handle::current());
-            masters.local_queues.outage_retries.wake_all();
+            self.masters().local_queues.outage_retries.wake_all();
         }
     }
 
-    /// Records the token of an attempt that has just been sent.
-    pub(crate) fn record_sent(&self, token: &Token) {
+    /// Records an attempt that has just been sent.
+    pub(crate) fn record_sent(&self, claim: &Claim) {
         if self.limits.fails_if_busy {
-            self.with_sent_tokens(|sent| sent.push(token.as_str()));
+            self.with_leftovers(|leftovers| leftovers.record_sent(claim));
         }
     }
 
-    pub(super) fn with_sent_tokens<T>(&self, access: impl FnOnce(&mut SentTokens) -> T) -> T {
-        access(lock(&self.state).sent_tokens.get_or_insert_default())
+    /// Records a reason why a `fail_if_busy` request must not simply believe its next refusal.
+    pub(super) fn record_doubt(&self, doubt: Doubt) {
+        if self.limits.fails_if_busy {
+            self.with_leftovers(|leftovers| leftovers.record_doubt(doubt));
+        }
+    }
+
+    pub(super) fn with_leftovers<T>(&self, access: impl FnOnce(&mut Leftovers) -> T) -> T {
+        access(lock(&self.state).leftovers.get_or_insert_default())
+    }
+
+    /// The connections of the runtime that polls the request.
+    pub(super) fn masters(&self) -> Arc<Masters> {
+        self.coordinator.masters(&Handle::current())
     }
 
     /// Counts a refused attempt. Returns an error if the request must give up.

@@ -1,7 +1,7 @@
 //! Waits for late replies to a failed attempt, to tell a busy lock from an outage, and an outage
 //! from a missing permission.
 
-use super::leftovers;
+use super::leftovers::Doubt;
 use super::progress::WaitProgress;
 use crate::error::LockError;
 use crate::master::Fault;
@@ -20,8 +20,12 @@ pub(crate) async fn classify_refusal(
     if needs_late_replies(&refused) {
         refused = Box::pin(recount(claim, refused, progress)).await;
     }
-    if progress.limits.fails_if_busy {
-        refused = Box::pin(leftovers::rule_out(claim, refused, progress)).await;
+    let may_have_key = |fault: &Fault| !fault.did_nothing();
+    if refused
+        .report()
+        .is_some_and(|report| report.has_fault(may_have_key))
+    {
+        progress.record_doubt(Doubt::Unchecked);
     }
     refused
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Contender;
+use super::leftovers::Doubt;
 use super::progress::WaitProgress;
 use crate::coordinator::Masters;
 use crate::core::{Backoff, Vote, fnv1a};
@@ -80,7 +81,10 @@ impl UndecidedRetries {
         if progress.elapsed().saturating_sub(*elapsed) < limit {
             left = left.max(limit / 4);
         }
-        if !Self::may_be_undecided(refused, progress) || left.is_zero() {
+        if !Self::may_be_undecided(refused, progress) {
+            return false;
+        } else if left.is_zero() {
+            progress.record_doubt(Doubt::Tied);
             return false;
         }
         let (is_undecided, took) = if let LockError::NoQuorum { needed, .. } = refused {
@@ -88,8 +92,12 @@ impl UndecidedRetries {
             let may_succeed = may_reach_quorum_now(masters, report, *needed, began);
             (may_succeed.await, Duration::ZERO)
         } else {
-            let may_succeed = may_succeed_after_split(contender, report, *elapsed, left);
-            (timeout(left, may_succeed).await == Ok(true), *elapsed)
+            let may_succeed = may_succeed_after_split(contender, report, *elapsed, left, progress);
+            let may_succeed = timeout(left, may_succeed).await;
+            if may_succeed.is_err() {
+                progress.record_doubt(Doubt::Tied);
+            }
+            (may_succeed == Ok(true), *elapsed)
         };
         if is_undecided {
             // Draw the delay from a range of at least twice the time that a split vote took. Rivals
@@ -161,6 +169,7 @@ async fn may_succeed_after_split(
     report: &RoundReport,
     took: Duration,
     limit: Duration,
+    progress: &WaitProgress,
 ) -> bool {
     let target = contender.target();
     let began = Instant::now();
@@ -199,6 +208,7 @@ async fn may_succeed_after_split(
             && !skips_a_master
             && !has_briefly_silent_master(masters, limit)
         {
+            progress.record_doubt(Doubt::Unchecked);
             return false;
         }
         seen_in_every_read = Some(rivals);

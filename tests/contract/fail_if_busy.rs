@@ -168,12 +168,12 @@ fn a_lock_that_is_still_held_after_an_outage_is_busy_at_once() {
     });
 }
 
-/// The masters execute each `SET`, but lose its reply and then its release.
+/// Each master executes the first `SET`, but loses its reply and then its release.
 #[test]
 fn p4_the_key_of_an_unanswered_attempt_is_no_holder() {
     on_virtual_time(async {
         let mut failures = Vec::new();
-        for kind in exclusive_kinds().filter(|kind| *kind != Kind::LockAll) {
+        for kind in exclusive_kinds() {
             for count in [1, 3] {
                 let masters = masters(count);
                 let call = kind.call(&client(&masters), "a");
@@ -191,6 +191,61 @@ fn p4_the_key_of_an_unanswered_attempt_is_no_holder() {
             }
         }
         assert_none(failures);
+    });
+}
+
+/// The request may try the held permit first, so the test is repeated.
+#[test]
+fn p4_a_permit_whose_set_arrives_after_its_release_is_not_held() {
+    on_virtual_time(async {
+        for _ in 0..20 {
+            let masters = masters(1);
+            let master = &masters[0];
+            let _held = client(&masters).lock("a").one_of(2).auto_extend().await;
+            let held_keys = master.keys();
+            let call = Kind::OneOf.call(&client(&masters), "a").size(2);
+            let delaying = async {
+                let key = loop {
+                    match master
+                        .keys()
+                        .into_iter()
+                        .find(|key| !held_keys.contains(key))
+                    {
+                        Some(key) => break key,
+                        None => sleep(ms(1)).await,
+                    }
+                };
+                let token = master.get(&key).unwrap();
+                master.cut_off();
+                sleep(ms(500)).await;
+                mend(master);
+                master.set(key, token, Some(ms(3_000)));
+            };
+            master.lose_replies(1);
+            let (answer, ()) = tokio::join!(ask(call), delaying);
+            assert_eq!(unless_one_is_granted(&[answer]), None);
+        }
+    });
+}
+
+#[test]
+fn permits_that_the_request_has_collected_are_no_leftovers() {
+    on_virtual_time(async {
+        for permits in [2, 64] {
+            let masters = masters(1);
+            let other = client(&masters);
+            let _held = other.lock("a").one_of(permits).auto_extend().await;
+            let request = client(&masters).lock("a").some_of(permits, permits);
+            masters[0].cut_off();
+            let mending = async {
+                sleep(ms(1_000)).await;
+                mend(&masters[0]);
+                Instant::now()
+            };
+            let (answer, mended) = tokio::join!(request.fail_if_busy().into_future(), mending);
+            assert!(answer.unwrap_err().is_busy());
+            assert!(mended.elapsed() <= ms(600), "{:?}", mended.elapsed());
+        }
     });
 }
 

@@ -175,7 +175,7 @@ impl<'a> OnceJob<'a> {
 
     fn already_ran(&self) -> Exit {
         let (lock, run) = (self.lock.to_owned(), self.describe_run());
-        if self.flags.until_success {
+        if self.flags.done_exit_code.is_some() {
             Exit::Done(lock, run)
         } else {
             Exit::AlreadyRan(lock, run)

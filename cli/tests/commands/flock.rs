@@ -55,6 +55,8 @@ async fn what_cannot_work_is_told_the_form_that_does() {
         ("run job -c 'backup hunter2 && report'", shell),
         ("run --config config.toml job -c 'backup hunter2'", shell),
         ("run job --command 'backup hunter2'", shell),
+        ("run job 'mysql -phunter2 db'", shell),
+        ("run job 'psql postgres://app:hunter2@host/db'", shell),
         ("run -x 9", "not a file descriptor"),
         ("run -u 9", "redquorum unlock NAME"),
         ("run --unlock job", "redquorum unlock NAME"),
@@ -79,8 +81,8 @@ async fn a_quoted_command_line_is_told_a_form_that_runs_all_of_it_under_the_lock
         let run = format!("redquorum run job {flags}");
         let line = r#""echo 'a  b' && printenv REDQUORUM_LOCK""#;
         let ran = host.run(&format!("{run} -- {line}")).await.gave(127, "");
-        let (_, form) = ran.err.split_once("needs a shell: ").expect(&ran.err);
-        let mended = host.run(&format!("{run} {form}")).await;
+        assert!(ran.err.contains("put `sh -c` before it"), "{ran:?}");
+        let mended = host.run(&format!("{run} -- sh -c {line}")).await;
         assert_eq!(mended.gave(0, "").out, "a  b\njob\n");
     }
     host.write("not executable", "");

@@ -224,7 +224,7 @@ fn with_redacted_error<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     T::deserialize(input).map_err(|_| {
         D::Error::custom(
             "expected cluster = { nodes = [URLs], masters = 3 }, \
-             or sentinel = [{ master = URL, sentinels = [URLs] }]",
+             or sentinel = [{ master = \"redis://NAME-OF-THE-GROUP\", sentinels = [URLs] }]",
         )
     })
 }

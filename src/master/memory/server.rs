@@ -319,7 +319,7 @@ impl MemoryServer {
                     .map(share)
                     .collect(),
             ),
-            (_, None) => Content::NoExpiry,
+            (Value::Text(_), None) => Content::NoExpiry,
             _ => Content::Data,
         }
     }

@@ -13,8 +13,12 @@ local function read(key)
     -- Without +pttl, only free keys can be read.
     left = call_typed('GET', key) == false and -2 or redis.call('PTTL', key)
   end
-  if left < 0 then
-    return left == -2 and FREE or NO_EXPIRY
+  if left == -2 then
+    return FREE
+  elseif left == -1 then
+    local length = redis.pcall('STRLEN', key)
+    local is_other_type = type(length) == 'table' and string.find(length.err, '^%-?WRONGTYPE')
+    return is_other_type and DATA or NO_EXPIRY
   end
   if has_strlen then
     local length = redis.pcall('STRLEN', key)

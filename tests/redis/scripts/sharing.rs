@@ -132,7 +132,7 @@ async fn a_read_tells_locks_from_data_and_stops_after_a_long_value() {
     let read = [
         "EVAL", READ, "5", "free", "alone", "endless", "long", "shared", "0", "9",
     ];
-    let all = [(0, None), (2, Some(A)), (1, None), (1, None), (3, Some(B))];
+    let all = [(0, None), (2, Some(A)), (5, None), (1, None), (3, Some(B))];
     for (rule, expected) in [("+strlen", &all[..]), ("-strlen", &all[..4])] {
         run(&mut c, &["ACL", "SETUSER", "default", rule]).await;
         let (_, rows): (u64, Vec<(u8, u64, Vec<String>)>) =

@@ -39,9 +39,11 @@ async fn a_hash_may_be_the_lock_of_redisson_or_the_data_of_an_application() {
     let server = Server::start().await;
     let user = User::new(&master(server.url()));
     server.run(&format!("HSET job {TOKEN} 1")).await;
-    server.run("EXPIRE job 3600").await;
     let remedy = "only if it is your application's data, give the lock another name";
-    assert_refused(&user, &["kind of value", "another library's lock", remedy]).await;
+    for expiry in ["PERSIST job", "EXPIRE job 3600"] {
+        server.run(expiry).await;
+        assert_refused(&user, &["kind of value", "another library's lock", remedy]).await;
+    }
 
     let redlock = user.builder.connect().await.unwrap();
     assert_eq!(request(&redlock, "job:lock").await, Ok(()));

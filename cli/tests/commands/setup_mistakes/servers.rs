@@ -147,7 +147,7 @@ async fn kinds() -> Vec<String> {
             name: "a sentinel as a master",
             wrong: master(sentinel.url()),
             cause: "it is a sentinel".into(),
-            remedy: "under `sentinel`",
+            remedy: "sentinel = [{ master = \"redis://NAME-OF-THE-GROUP\"",
             mended: group(GROUP, &sentinel),
         },
         Row {

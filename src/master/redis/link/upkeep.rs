@@ -25,7 +25,7 @@ use crate::settings::timing::{CONFIRM_INTERVAL, INFO_POLL_INTERVAL, REDIAL_SILEN
 const STAMP_RETRIES: u32 = 12;
 
 const STAMPS_FORBIDDEN_WARNING: &str = "its ACL forbids the keys that `max_pause` needs, so it has the full \
-    quarantine: allow +set on all keys under the key prefix";
+    quarantine: allow the key prefix followed by {*}:since";
 
 /// Runs until the connection must be replaced, and returns the reason.
 pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> Cause {
@@ -187,7 +187,8 @@ async fn end_limited_pause(link: &Link, session: &Session) -> Cause {
     let eligibility = &link.master_info.eligibility;
     while let Some(due_in) = pause.due_in(eligibility) {
         let before = pause.state();
-        if before == LimitedPause::Forbidden {
+        // A sentinel or a replica refuses those keys too, but not because of its ACL.
+        if before == LimitedPause::Forbidden && session.status.disqualified.is_none() {
             link.master_info
                 .log
                 .warn(Topic::Permissions, STAMPS_FORBIDDEN_WARNING);

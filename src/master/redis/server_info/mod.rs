@@ -268,7 +268,8 @@ impl MasterInfo {
         let disqualified = match self.register_voter(&info) {
             _ if info.is_sentinel => Some(Fault::Unusable {
                 cause: "it is a sentinel".into(),
-                remedy: "configure it under `sentinel`, with the name of its group",
+                remedy: "configure it under `sentinel`; in a config file: \
+                    sentinel = [{ master = \"redis://NAME-OF-THE-GROUP\", sentinels = [\"redis://host:port\"] }]",
             }),
             _ if info.is_replica => Some(Fault::Replica),
             Ok(()) => None,
