@@ -239,7 +239,10 @@ fn more_seeds_reach_every_wanted_event() {
     let little_validity = [5926, 5929];
     // A connection dies in a long stall, and an extension arrives during a shutdown.
     let rare_exemptions = [6083, 7235];
+    // The votes of `fail_if_busy` requests stay split for a whole timeout.
+    let long_ties = [658, 1186, 1430];
     let seeds = (0..150)
+        .chain(long_ties)
         .chain(resting_leaders)
         .chain(little_validity)
         .chain(rare_exemptions);

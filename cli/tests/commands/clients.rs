@@ -285,7 +285,7 @@ async fn a_command_with_other_settings_still_finds_the_process_that_differs() {
         "{TWO_HOLDERS} web-3 and web-1, web-2 disagree: max_ttl (or else ttl) is 10s and 60s"
     );
     let own = "`redquorum run` needs the services' settings, but this command and web-1, web-2 disagree: \
-               max_ttl (or else ttl) is 10s and 60s (use --max-ttl 60s, or set the same in the config file)";
+               max_ttl (or else ttl) is 10s and 60s";
     assert_eq!(warnings(&clients(&host).await), [&odd, own]);
     host.write("config.toml", format!("masters = {:?}", fleet.urls()));
     assert_eq!(warnings(&clients(&host).await)[0], odd);

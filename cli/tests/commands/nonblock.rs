@@ -101,7 +101,7 @@ async fn the_ported_cron_line_of_the_manual_locks_both_its_programs() {
     host.run(programs).await.gave(0, "");
     let (first, ()) = tokio::join!(host.run(&line), async {
         host.pid("pid").await;
-        host.run(&line).await.gave(75, "is held");
+        assert_eq!(host.run(&line).await.gave(75, "").err, "");
         host.write("stop", "");
     });
     first.gave(0, "");

@@ -52,7 +52,7 @@ async fn only_a_finished_run_has_the_status_for_done() {
         "already_ran"
     );
     let default = run(&host, "migrate --once v42 --until-success -- true").await;
-    default.gave(75, "has already run").without("or is running");
+    default.gave(75, "has already run");
 }
 
 #[tokio::test]
