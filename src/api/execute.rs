@@ -20,8 +20,8 @@ use crate::runtime::activity::Activity;
 use crate::runtime::log::{self, in_span, text};
 use crate::settings::InvalidTime;
 use crate::settings::timing::SHORTEST_HEARTBEAT;
-use crate::waiting::progress::{Failure, WaitProgress};
-use crate::waiting::{self, Contender, WaitLimits, admission, explain_refusal};
+use crate::waiting::progress::WaitProgress;
+use crate::waiting::{self, Contender, Failure, WaitLimits, admission, explain_refusal};
 
 /// The maximum length of a lock's key in bytes, including the key prefix.
 const LONGEST_KEY: usize = 8 * 1024;

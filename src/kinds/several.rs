@@ -22,8 +22,8 @@ use crate::lease::LeaseState;
 use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::runtime::random;
 use crate::settings::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
-use crate::waiting::progress::{Failure, WaitProgress};
-use crate::waiting::{self, UndecidedRetries, admission, explain_refusal};
+use crate::waiting::progress::WaitProgress;
+use crate::waiting::{self, Failure, UndecidedRetries, admission, explain_refusal};
 
 /// Acquires all `locks`, which must not be empty. Returns the leases in the order of `locks`.
 pub(crate) async fn acquire(

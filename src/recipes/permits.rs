@@ -33,8 +33,8 @@ use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::lease::{LeaseState, monitor};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
-use crate::waiting::progress::{Failure, WaitProgress};
-use crate::waiting::{self, Contender, explain_refusal};
+use crate::waiting::progress::WaitProgress;
+use crate::waiting::{self, Contender, Failure, explain_refusal};
 
 /// The kind of request that asks for several permits of a semaphore; see [`Request::some_of`].
 #[derive(Clone, Copy, Debug)]

@@ -17,6 +17,7 @@
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `undecided.rs` | retries of a request that does not wait for a holder |
 //! | `recount.rs` | waits for late replies, to tell a busy lock from an outage |
+//! | `restart.rs` | starts a request again that has given its locks up, or has met an outage with `fail_if_busy` |
 //! | `leftovers.rs` | keeps a `fail_if_busy` request from taking the key of a failed attempt for a holder |
 //! | `outage.rs` | lets a request with a `max_outage` notice an outage, and give up |
 //! | `marker.rs` | lets a `once` request stop waiting if its job has run |
@@ -32,6 +33,7 @@ mod outage;
 mod paced;
 pub(crate) mod progress;
 mod recount;
+mod restart;
 mod steps;
 mod undecided;
 mod waiter;
@@ -43,6 +45,7 @@ use tokio::time::{Instant, sleep, timeout};
 pub(crate) use self::limits::WaitLimits;
 use self::progress::WaitProgress;
 pub(crate) use self::recount::classify_refusal;
+pub(crate) use self::restart::Failure;
 pub(crate) use self::undecided::UndecidedRetries;
 use self::waiter::Waiter;
 pub(crate) use crate::coordinator::local_queue::Access;

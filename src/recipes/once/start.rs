@@ -12,9 +12,9 @@ use crate::kinds::marker::{self, Decision, PendingMarker};
 use crate::lease::target::Target;
 use crate::lease::{LeaseState, restore_min_validity};
 use crate::round::marker::Marker;
-use crate::waiting::admission;
 use crate::waiting::marker::until_job_has_run;
-use crate::waiting::progress::{Failure, WaitProgress};
+use crate::waiting::progress::WaitProgress;
+use crate::waiting::{Failure, admission};
 use crate::{Kind, LockError};
 
 /// How many times `decide_under_lock` may read a marker and decide whether the job runs.
