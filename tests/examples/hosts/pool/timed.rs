@@ -55,7 +55,7 @@ async fn refusals_after_idling(choice: Choice) -> usize {
     sleep(limit).await;
     drop(idling);
     service.has("imported").await;
-    service.count("failed")
+    service.count("retrying") + service.count("failed")
 }
 
 fn mode_and_limit(choice: Choice) -> (&'static str, Duration) {
@@ -81,7 +81,7 @@ async fn restart(choice: Choice, stop: Stop) {
         Stop::Clean => server.shut_down().await,
     }
     // After this, no line is from the time before the stop.
-    tokio::join!(running.more(1, "failed"), rival.more(1, "failed"));
+    tokio::join!(running.more(1, "retrying"), rival.more(1, "retrying"));
     let restarted = Instant::now();
     server.restart().await;
     let new = Service::start(mode, &url, "new");

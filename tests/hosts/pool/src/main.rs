@@ -17,6 +17,7 @@ use anyhow::bail;
 use deadpool_redis::{Config, Pool, Runtime};
 use redis::AsyncCommands;
 use redquorum::Redlock;
+use redquorum::events::Event;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
@@ -59,7 +60,7 @@ async fn main() -> anyhow::Result<()> {
 
 /// The client of a ported service, with one of the settings that the manual offers.
 async fn redlock(mode: &str, url: &str) -> anyhow::Result<Option<Redlock>> {
-    let builder = Redlock::builder().masters([url]);
+    let builder = Redlock::builder().masters([url]).on_event(print_retry);
     let builder = match mode {
         "old" => return Ok(None),
         "ported" => builder,
@@ -70,6 +71,13 @@ async fn redlock(mode: &str, url: &str) -> anyhow::Result<Option<Redlock>> {
         _ => bail!("there is no mode {mode}"),
     };
     Ok(Some(builder.connect().await?))
+}
+
+/// Shows the tests each outage that a request waits through.
+fn print_retry(event: Event<'_>) {
+    if let Event::Refused(error) = event {
+        println!("retrying: {error}");
+    }
 }
 
 /// Counts the import in a way that loses an update if two overlap.
