@@ -6,6 +6,7 @@ use futures::future::join_all;
 
 use super::peers::{answering, listen, relay};
 use super::row::{Row, SECRET, assert_no_flaws, master};
+use crate::shell::Host;
 use crate::support::authority::Authority;
 use crate::support::port::Port;
 use crate::support::sentinels::{GROUP, watching};
@@ -251,4 +252,16 @@ async fn tls(authority: &Authority) -> Vec<String> {
     assert!(!sent.is_empty(), "no client has dialled");
     assert!(!sent.contains(SECRET), "a login was tried without TLS");
     flaws
+}
+
+/// A sentinel refuses the keys of `max_pause`, as a narrow ACL would.
+#[tokio::test]
+async fn a_sentinel_as_a_master_is_not_blamed_on_an_acl() {
+    let primary = Server::start().await;
+    let sentinel = watching(primary.addr().port(), &[]).await;
+    let host = Host::new(&[]);
+    host.write("config.toml", master(sentinel.url()));
+    let run = "redquorum run job --verbose --max-pause 5s -w 2 -- true";
+    let ran = host.run(run).await;
+    ran.gave(69, "it is a sentinel").without("ACL");
 }
