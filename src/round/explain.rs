@@ -20,14 +20,17 @@ use crate::settings::timing::{POLL_INTERVAL, SINGLE_TRY_TIMEOUT};
 impl Replies {
     pub(crate) fn error(
         &self,
-        refusal: Refusal,
-        report: RoundReport,
+        mut refusal: Refusal,
+        mut report: RoundReport,
         resource: &[u8],
         terms: Terms,
     ) -> LockError {
         let resource = as_text(resource);
         let needed = self.masters().settings.quorum.needed();
         let elapsed = self.elapsed();
+        if refusal == Refusal::TooLate && self.blame_unreached(&mut report) {
+            refusal = Refusal::NoQuorum;
+        }
         match refusal {
             Refusal::Taken => LockError::Taken {
                 resource,
@@ -50,6 +53,25 @@ impl Replies {
                 report,
             },
         }
+    }
+
+    /// Returns whether masters that have never been reached rule out a quorum, and if so reports
+    /// their faults. A round can wait for its next dial until the validity is used up, but a wrong
+    /// set-up must not be blamed on slow masters.
+    fn blame_unreached(&self, report: &mut RoundReport) -> bool {
+        let masters = self.masters();
+        let all = masters.all.iter().enumerate();
+        let unreached = all.filter(|(_, master)| master.first_connected().is_none());
+        let faults = Vec::from_iter(unreached.filter_map(|(index, master)| {
+            let has_voted = matches!(report.masters()[index].vote, Some(Vote::Yes | Vote::No));
+            let is_cause = |fault: &Fault| !has_voted && !fault.may_only_need_time();
+            Some((index, master.outage().filter(is_cause)?))
+        }));
+        let is_blocked = masters.settings.quorum.is_blocked_by(faults.len());
+        for (master, fault) in faults.into_iter().filter(|_| is_blocked) {
+            report.set_fault(master, fault);
+        }
+        is_blocked
     }
 
     /// Adds what a message must say about masters that are in quarantine for a lock with this TTL.

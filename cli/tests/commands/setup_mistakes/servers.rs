@@ -265,3 +265,14 @@ async fn a_sentinel_as_a_master_is_not_blamed_on_an_acl() {
     let ran = host.run(run).await;
     ran.gave(69, "it is a sentinel").without("ACL");
 }
+
+/// After some refused logins, the pause before the next dial is longer than this TTL.
+#[tokio::test]
+async fn a_wrong_password_is_named_although_the_attempts_use_up_their_validity() {
+    let server = Server::start_with(&["--requirepass", SECRET]).await;
+    let host = Host::new(&[]);
+    let wrong = master(format!("redis://:old@{}", server.addr()));
+    host.write("config.toml", wrong + "ttl = '1s'\nmaster-timeout = '1s'\n");
+    let ran = host.run("redquorum run job -w 15 --json -- true").await;
+    ran.gave(69, "WRONGPASS").without("the masters took");
+}
