@@ -85,7 +85,8 @@ impl<K: Kind> Request<K> {
     /// The request still uses its [`wait`](Self::wait), 15 s by default, to outlast a stall, a
     /// restart or a failover of the masters. If several clients ask for a free lock meanwhile, one
     /// of them gets it. A restarted server grants no locks for another 11 s, so set a longer wait if
-    /// yours can be down for over 4 s.
+    /// yours can be down for over 4 s. With a wait of zero, also from the builder, the option has no
+    /// effect.
     ///
     /// ```no_run
     /// # async fn send_reminders() {}
@@ -112,7 +113,8 @@ impl<K: Kind> Request<K> {
     ///
     /// The answer "busy" takes as many round trips as with `try_once`. After a fault, the request
     /// reads its keys and tries once more, so that the key of its own unanswered attempt never counts
-    /// as a holder. It can't read them if the masters forbid scripts, `PTTL` or `TIME`.
+    /// as a holder. If the masters forbid scripts, `PTTL` or `TIME`, it can't read them, and such a
+    /// key can make the lock seem busy. So can the key of a client that has crashed or given up.
     ///
     /// A client that asks after the holder has finished gets the lock too. That is likely for short
     /// work after an outage, because clients then retry at different moments. If the work must not
