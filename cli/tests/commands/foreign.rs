@@ -7,23 +7,18 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::setup_mistakes::helpers::row::{User, master, outcome, request};
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
+use crate::support::resp;
 use crate::support::server::Server;
 use crate::support::wait::LONG_TTL;
-use crate::support::{inspect, resp};
-
-async fn store(fleet: &Fleet, command: &[&str]) {
-    for url in fleet.urls() {
-        inspect::ask::<()>(&url, redis::cmd(command[0]).arg(&command[1..])).await;
-    }
-}
 
 #[tokio::test]
 async fn application_data_is_reported_without_waiting_or_showing_it() {
     let (host, fleet) = Host::with_masters(3).await;
-    store(&fleet, &["SET", "text", "private:private"]).await;
-    store(&fleet, &["SETEX", "long", "600", &"private".repeat(1000)]).await;
-    store(&fleet, &["HSET", "hash", "private", "private"]).await;
-    store(&fleet, &["ZADD", "board", "1", "private"]).await;
+    fleet.run("SET text private:private").await;
+    let long = "private".repeat(1000);
+    fleet.run(&format!("SETEX long 600 {long}")).await;
+    fleet.run("HSET hash private private").await;
+    fleet.run("ZADD board 1 private").await;
     for key in ["text", "long", "hash", "board"] {
         for (command, flags, status) in [
             ("run", "--quiet -- true", 65),
@@ -48,7 +43,7 @@ async fn application_data_is_reported_without_waiting_or_showing_it() {
 #[tokio::test]
 async fn a_value_that_may_be_a_lock_is_shown_only_in_the_json_token() {
     let (host, fleet) = Host::with_masters(3).await;
-    store(&fleet, &["SETEX", "cart", "600", "private:private"]).await;
+    fleet.run("SETEX cart 600 private:private").await;
     host.run("redquorum who cart -v")
         .await
         .gave(0, "another library")
@@ -71,7 +66,7 @@ async fn a_value_that_may_be_a_lock_is_shown_only_in_the_json_token() {
 #[tokio::test]
 async fn data_in_place_of_the_fencing_counter_ends_the_wait() {
     let (host, fleet) = Host::with_masters(3).await;
-    store(&fleet, &["SET", "{a}:fence", "private"]).await;
+    fleet.run("SET {a}:fence private").await;
     host.run("redquorum run a -q -- true")
         .await
         .gave(69, "counter")
@@ -81,7 +76,7 @@ async fn data_in_place_of_the_fencing_counter_ends_the_wait() {
 #[tokio::test]
 async fn quiet_does_not_hide_that_a_key_may_be_no_lock() {
     let (host, fleet) = Host::with_masters(1).await;
-    store(&fleet, &["SETEX", "cart", "600", "private"]).await;
+    fleet.run("SETEX cart 600 private").await;
     host.run("redquorum run cart --once-per 1h -q -w 0s -- true")
         .await
         .gave(75, "another library")
@@ -92,7 +87,7 @@ async fn quiet_does_not_hide_that_a_key_may_be_no_lock() {
 async fn a_bare_uuid_is_not_shown() {
     let (host, fleet) = Host::with_masters(3).await;
     let uuid = "0123456789ab4cde8f0123456789abcd";
-    store(&fleet, &["SETEX", "session", "600", uuid]).await;
+    fleet.run(&format!("SETEX session 600 {uuid}")).await;
     for command in ["list", "who session", "unlock session -y"] {
         host.run(&format!("redquorum {command}"))
             .await
@@ -122,7 +117,7 @@ async fn lock_between_reads(listener: TcpListener, fleet: &Fleet, token: &str) -
         while let Some(request) = resp::take_frame(&mut buffer) {
             if resp::words(&request).contains(&&b"job"[..]) {
                 if was_read {
-                    store(fleet, &["SETEX", "job", "600", token]).await;
+                    fleet.run(&format!("SETEX job 600 {token}")).await;
                 }
                 was_read = true;
             }

@@ -148,10 +148,18 @@ async fn unlock_asks_and_removes_only_the_holder_that_it_showed() {
 }
 
 #[tokio::test]
-async fn list_shows_its_progress_on_a_terminal_and_erases_it() {
+async fn each_scan_shows_its_progress_on_a_terminal_and_erases_it() {
     let (host, fleet) = Host::with_masters(1).await;
     store_markers(&fleet, "{job}:once:%d:run", 2000).await;
     let mut terminal = Terminal::open(&host).await;
+    for command in ["who", "unlock"] {
+        let line = format!("redquorum {command} job\n");
+        terminal.send(&line, "nobody has").await;
+        terminal.expect("scanned about 512 keys").await;
+        terminal.expect(&format!("\r{:36}\rmarker", "")).await;
+        terminal.expect_status(0).await;
+    }
+
     terminal
         .send("redquorum list\n", "scanned about 512 keys")
         .await;
@@ -167,18 +175,4 @@ async fn list_shows_its_progress_on_a_terminal_and_erases_it() {
     terminal
         .send("redquorum list x --json\n", "--json\r\n{")
         .await;
-}
-
-#[tokio::test]
-async fn the_search_shows_its_progress_on_a_terminal_and_erases_it() {
-    let (host, fleet) = Host::with_masters(1).await;
-    store_markers(&fleet, "{a}:once:%d:run", 2000).await;
-    let mut terminal = Terminal::open(&host).await;
-    for command in ["who", "unlock"] {
-        let line = format!("redquorum {command} a\n");
-        terminal.send(&line, "nobody has").await;
-        terminal.expect("scanned about 512 keys").await;
-        terminal.expect(&format!("\r{:36}\rmarker", "")).await;
-        terminal.expect_status(0).await;
-    }
 }

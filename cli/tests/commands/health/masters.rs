@@ -45,12 +45,9 @@ async fn run_warns_once_of_a_master_that_can_evict() {
     }
     let skipped = host.run("redquorum run e --min-hold 1h -w 0s -q -- true");
     assert_eq!(skipped.await.gave(75, "").err, "");
-}
 
-#[tokio::test]
-async fn the_warning_does_not_wait_for_the_end_of_the_job() {
-    let (host, _fleet) = cache("100mb").await;
-    let _run = host.start("redquorum run a -- sh idle 2>err");
+    // The warning does not wait for the end of the job.
+    let _run = host.start("redquorum run h -- sh idle 2>err");
     host.wait_for("err", EVICTS).await;
 }
 

@@ -236,14 +236,9 @@ async fn a_lock_whose_name_resembles_a_marker_is_listed_as_a_lock() {
         let script = format!("redquorum run '{name}' --min-hold 1h -- true && redquorum list");
         host.run(&script).await.gave(0, name).without("marker");
     }
-}
-
-#[tokio::test]
-async fn a_lock_whose_name_resembles_a_marker_has_no_run_in_json() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    let script = "redquorum run 'a}:once:b:run' --min-hold 1h -- true && redquorum list --json";
-    let lock = &host.run(script).await.json()["locks"][0];
-    assert_eq!(lock["lock"], "a}:once:b:run");
+    let listed = host.run("redquorum list --json").await.json();
+    let mut locks = listed["locks"].as_array().unwrap().iter();
+    let lock = locks.find(|lock| lock["lock"] == "a}:once:b:run").unwrap();
     assert!(lock["run"].is_null(), "{lock}");
 }
 
