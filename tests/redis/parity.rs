@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use redquorum::{
-    Guard, HoldError, Inspection, LeaseHandle, LockError, LossReason, MemoryMaster, Outcome,
-    Redlock, Request, Retry, blocking,
+    Guard, HoldError, Inspection, LockError, LossReason, MemoryMaster, Outcome, Redlock, Request,
+    Retry, blocking,
 };
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
+use crate::runtimes::blocked::block_until_extended;
 use crate::support::fleet::Fleet;
 use crate::support::time::HOUR;
 use crate::support::wait::{LIMIT, finished};
@@ -286,19 +287,6 @@ async fn an_applications_key_is_no_lock(mut masters: Masters) {
         .unwrap_err();
     assert_matches!(refused, LockError::NotALock { .. });
     assert_eq!(redlock.inspect(KEY).await, Inspection::NotALock);
-}
-
-fn block_until_extended(lease: LeaseHandle) {
-    let mut least = Duration::MAX;
-    loop {
-        let remaining = lease.remaining();
-        assert!(!remaining.is_zero(), "it was not extended");
-        if remaining > least {
-            return;
-        }
-        least = remaining;
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 async fn a_section_that_blocks_its_thread_keeps_its_lock(masters: Masters) {

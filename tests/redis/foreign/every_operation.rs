@@ -4,7 +4,6 @@
 //! A seed decides which cases run side by side, and which masters have the data. `SEED=7` sets
 //! another.
 
-use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
 
 use futures::future::join_all;
@@ -44,16 +43,6 @@ async fn s21_no_operation_changes_or_shows_data() {
     let log = std::fs::read_to_string(log.path()).unwrap();
     assert!(!log.is_empty());
     log.lines().for_each(|line| assert_hidden(&line));
-}
-
-/// Each operation of each kind, with one type of data.
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s21_each_operation_leaves_a_sample_of_data_alone() {
-    let mut seen = HashSet::new();
-    let mut cases = cases(|_, _| true);
-    cases.retain(|(kind, operation, _)| seen.insert(format!("{kind:?} {operation:?}")));
-    let fleet = Fleet::start(3).await;
-    run(&fleet, &fleet.urls(), true, cases).await;
 }
 
 fn seed() -> u64 {

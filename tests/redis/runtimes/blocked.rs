@@ -23,7 +23,7 @@ fn masters() -> (Runtime, Fleet) {
 }
 
 /// Blocks the thread until the deadline has moved. Panics if the lease ends instead.
-fn block_until_extended(lease: &LeaseHandle) {
+pub fn block_until_extended(lease: LeaseHandle) {
     let goal = lease.remaining() + SECOND;
     let began = Instant::now();
     while began.elapsed() + lease.remaining() < goal {
@@ -37,7 +37,7 @@ fn a_section_that_blocks_the_only_thread_of_its_runtime_keeps_its_lock() {
     let (_lasting, fleet) = masters();
     let holders = [("a", current_thread()), ("b", multi_thread())].map(|(name, runtime)| {
         let request = runtime.block_on(fleet.client()).lock(name);
-        let task = runtime.spawn(request.hold(async |lease| block_until_extended(&lease)));
+        let task = runtime.spawn(request.hold(async |lease| block_until_extended(lease)));
         thread::spawn(move || runtime.block_on(task).unwrap())
     });
     for holder in holders {
@@ -100,7 +100,7 @@ fn a_job_without_a_runtime_keeps_its_lock() {
     let (_lasting, fleet) = masters();
     let redlock = block_on(fleet.client());
     let lock = block_on(redlock.lock("a").auto_extend()).unwrap();
-    block_until_extended(&lock.lease());
+    block_until_extended(lock.lease());
     assert!(block_on(redlock.lock("a").try_once()).is_err());
     assert!(block_on(lock.release()).unwrap().removed >= 2);
     let section = block_on(

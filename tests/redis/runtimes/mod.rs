@@ -1,6 +1,6 @@
 //! The caller's runtimes and threads.
 
-mod blocked;
+pub mod blocked;
 mod moved_futures;
 mod multiple;
 mod timers;
