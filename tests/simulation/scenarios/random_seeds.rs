@@ -280,14 +280,8 @@ const WANTED: &[&str] = &[
 pub(crate) const SEEDS: Range<u64> = 0..24;
 pub(crate) const FAILOVER_SEEDS: Range<u64> = failover::FIRST_SEED..failover::FIRST_SEED + 6;
 
-/// Short runs: one, three and four masters, one and two sets of connections, and a failover.
 #[test]
-fn all_promises_hold_whatever_fails() {
-    Campaign::on_all_cores([2, 7, 8, 11, failover::FIRST_SEED + 1].into_iter()).assert_sound();
-}
-
-#[test]
-fn more_seeds_reach_every_wanted_event() {
+fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     let failovers = (failover::FIRST_SEED..).take(24);
     // Only one seed in a hundred drains a leader between two steps.
     let resting_leaders = [227, 241, 396];
@@ -311,12 +305,7 @@ fn more_seeds_reach_every_wanted_event() {
 }
 
 #[test]
-fn a_seed_replays_exactly() {
-    assert_replays([2].into_iter());
-}
-
-#[test]
-fn more_seeds_replay_exactly() {
+fn seeds_replay_exactly() {
     assert_replays(SEEDS.take(2).chain(FAILOVER_SEEDS.take(1)));
     let ends_runtimes = |seed: &u64| Setting::of(*seed, Planted::Nothing).ends_runtimes;
     assert_replays((2..).filter(ends_runtimes).take(2));

@@ -33,14 +33,14 @@ const RELEASED: Duration = ms(2040);
 const DELAY: Duration = ms(300);
 
 /// The `SET` that is on its way.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Late {
     Acquisition,
     /// Of `Guard::extend`, on a master that was unreachable when the lock was acquired.
     Repair,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Fault {
     /// The client gets a reset, and the master does not.
     ConnectionBreaks,
@@ -131,32 +131,15 @@ fn release_behind(late: Late, fault: Fault) -> Result<(), String> {
     leaves_no_key(&world, &mut scheduler)
 }
 
-const RUNTIME_ENDS: Fault = Fault::RuntimeEnds(DropOrder::TasksFirst);
-
 #[test]
-fn s07_a_release_follows_an_acquisition_whose_runtime_has_ended() {
-    assert_eq!(release_behind(Late::Acquisition, RUNTIME_ENDS), Ok(()));
-}
-
-#[test]
-fn s07_a_release_follows_an_acquisition_whose_connection_broke() {
-    assert_eq!(
-        release_behind(Late::Acquisition, Fault::ConnectionBreaks),
-        Ok(())
-    );
-}
-
-#[test]
-fn s07_a_release_follows_a_repair_whose_runtime_has_ended() {
-    assert_eq!(release_behind(Late::Repair, RUNTIME_ENDS), Ok(()));
-}
-
-#[test]
-fn s07_a_release_follows_a_repair_whose_connection_broke() {
-    assert_eq!(
-        release_behind(Late::Repair, Fault::ConnectionBreaks),
-        Ok(())
-    );
+fn s07_a_release_follows_a_set_whose_runtime_has_ended_or_whose_connection_broke() {
+    let runtime_ends = Fault::RuntimeEnds(DropOrder::TasksFirst);
+    for late in [Late::Acquisition, Late::Repair] {
+        for fault in [runtime_ends, Fault::ConnectionBreaks] {
+            println!("{late:?}, {fault:?}");
+            assert_eq!(release_behind(late, fault), Ok(()));
+        }
+    }
 }
 
 /// The release of one lock must not wait for the master to confirm that of another.
