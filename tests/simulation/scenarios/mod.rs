@@ -27,3 +27,38 @@ mod shared;
 mod tickets;
 mod ties;
 mod waiting;
+
+use std::ops::Range;
+
+use crate::engine::harness::{LATENCY, Simulation, healthy};
+use crate::engine::master::Master;
+use crate::engine::world::World;
+use crate::workload::setting::Setting;
+
+/// The first [`healthy`] setting with two clients and so many masters.
+fn two_clients(masters: usize) -> Setting {
+    let mut settings = (1..).step_by(4).map(|seed| healthy(seed, LATENCY));
+    settings.find(|each| each.masters == masters).unwrap()
+}
+
+/// Runs until the first of these times at which the condition holds, and returns that time.
+#[track_caller]
+fn run_until_true(
+    sim: &mut Simulation,
+    millis: Range<u64>,
+    condition: impl Fn(&Simulation) -> bool,
+) -> u64 {
+    for time in millis.clone() {
+        sim.run_until(time);
+        if condition(sim) {
+            return time;
+        }
+    }
+    panic!("the condition never held in {millis:?} ms");
+}
+
+fn connections_of(world: &World, master: &Master, client: usize) -> Vec<usize> {
+    let mut connections = master.connections();
+    connections.retain(|id| world.network().client_of(*id) == client);
+    connections
+}

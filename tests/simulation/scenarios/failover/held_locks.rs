@@ -7,6 +7,7 @@ use super::run_first;
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{Simulation, find_failover};
 use crate::engine::network::Set;
+use crate::scenarios::run_until_true;
 use crate::workload::failover_plan::{Kind, Plan, Route};
 use crate::workload::setting::Setting;
 
@@ -109,11 +110,9 @@ fn s24_a_stale_key_on_a_silent_primary_ends_no_lock() {
     let (mut sim, is_kept) = promotion(false, false);
     sim.world.masters[1].plant("r0", STALE);
     disconnect(&sim, &[Set::Caller, Set::Library]);
-    let is_refused = |millis| {
-        sim.run_until(millis);
+    run_until_true(&mut sim, 1_000..1_200, |sim| {
         !sim.lines(&["to m1", "SET r0"]).is_empty()
-    };
-    assert!((1_000..1_200).any(is_refused));
+    });
     sim.world.delay(0, 1, ms(80));
     sim.run_until(1_500);
     sim.world.delay(0, 1, ms(0));

@@ -18,6 +18,7 @@ use crate::engine::network::Health;
 use crate::engine::scheduler::Scheduler;
 use crate::engine::server::Next;
 use crate::engine::world::World;
+use crate::scenarios::connections_of;
 use crate::workload::failover_client;
 use crate::workload::failover_plan::{Route, SERVERS};
 use crate::workload::lock_spec::{Kind, LockSpec};
@@ -119,10 +120,8 @@ impl Group {
     /// The rival loses its connections, and finds this server at the address for a second.
     fn lead_rival_to(&mut self, server: usize) -> Outcome {
         self.route(&[1], server);
-        for connection in self.server(OLD).connections() {
-            if self.world.network().client_of(connection) == 1 {
-                self.server(OLD).reset(&self.world, connection);
-            }
+        for connection in connections_of(&self.world, self.server(OLD), 1) {
+            self.server(OLD).reset(&self.world, connection);
         }
         self.run_until(now() + ms(1_000))
     }

@@ -5,11 +5,12 @@ use redquorum::{Outcome, Wait};
 use tokio::sync::oneshot::Receiver;
 use tokio::time::sleep;
 
-use super::{job, setting, start};
+use super::{job, request_job, start};
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{self, BEGIN, Simulation, forget_connections};
 use crate::engine::network::Health;
 use crate::engine::scheduler::Scheduler;
+use crate::scenarios::two_clients;
 use crate::workload::job::Job;
 use crate::workload::lock_spec::{Kind, LockSpec};
 use crate::workload::setting::{Planted, Setting};
@@ -92,8 +93,7 @@ fn assert_is_skipped(later: u64, fault: impl Fn(&mut Simulation)) {
     let mut sim = simulation();
     let world = sim.world.clone();
     let mut outcome = sim.start(0, async move |redlock| {
-        let job = job(0, false);
-        let request = || job.request((&world, redlock, 0), Wait::No, async |_| Ok(()));
+        let request = || request_job((&world, redlock, 0), Wait::No);
         assert!(matches!(request().await, Ok(Outcome::Ran(()))));
         sleep(ms(SETTLED - 500)).await;
         while now() < BEGIN + ms(SETTLED + later) {
@@ -141,8 +141,7 @@ fn s25_unlock_removes_the_copy_behind_a_dead_connection() {
     let mut sim = simulation();
     let world = sim.world.clone();
     let mut outcome = sim.start(0, async move |redlock| {
-        let job = job(0, false);
-        let request = || job.request((&world, redlock, 0), Wait::No, async |_| Ok(()));
+        let request = || request_job((&world, redlock, 0), Wait::No);
         assert!(matches!(request().await, Ok(Outcome::Ran(()))));
         let marker = redlock.markers("jobs").await.unwrap().pop().unwrap();
         sleep(ms(2_000)).await;
@@ -162,7 +161,7 @@ fn s25_unlock_removes_the_copy_behind_a_dead_connection() {
 fn s25_a_new_process_finds_the_last_copy_on_a_distant_or_stalled_master() {
     for until_success in [false, true] {
         for (delay, stall) in [(15, 0), (50, 0), (0, 100), (0, 800)] {
-            let (world, mut scheduler) = Scheduler::of(setting(), false);
+            let (world, mut scheduler) = Scheduler::of(two_clients(3), false);
             let jobs = vec![job(0, until_success)];
             start(&mut scheduler, 0, jobs.clone(), ms(0));
             scheduler.run_for(ms(2_000)).unwrap();

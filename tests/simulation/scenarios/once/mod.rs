@@ -13,23 +13,17 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::{
-    LATENCY, Simulation, forget, healthy, with_two_sets, with_two_sets_and_timeout,
-};
+use crate::engine::harness::{Simulation, forget, with_two_sets, with_two_sets_and_timeout};
 use crate::engine::master::Master;
 use crate::engine::network::{Flaw, Health, Set};
 use crate::engine::process::DropOrder;
 use crate::engine::scheduler::Scheduler;
+use crate::engine::world::World;
+use crate::scenarios::{connections_of, run_until_true, two_clients};
 use crate::workload::client;
 use crate::workload::job::{Failure, Job, Schedule};
 use crate::workload::lock_spec::{Kind, LockSpec};
 use crate::workload::setting::{Planted, Setting};
-
-/// Two clients and three masters.
-fn setting() -> Setting {
-    let mut settings = (1..).step_by(4).map(|seed| healthy(seed, LATENCY));
-    settings.find(|setting| setting.masters == 3).unwrap()
-}
 
 fn job(name: usize, until_success: bool) -> Job {
     let name = name.to_string();
@@ -39,6 +33,15 @@ fn job(name: usize, until_success: bool) -> Job {
         schedule: Schedule::Named { name, remember_for },
         until_success,
     }
+}
+
+/// Requests `job(0, false)`, with a run that does nothing.
+async fn request_job(
+    caller: (&Rc<World>, &Redlock, usize),
+    wait: Wait,
+) -> Result<Outcome<()>, Failure> {
+    let job = job(0, false);
+    job.request(caller, wait, async |_| Ok(())).await
 }
 
 fn has_commit(master: &Master, marker: &str) -> bool {
@@ -70,7 +73,7 @@ fn start(scheduler: &mut Scheduler, client: usize, jobs: Vec<Job>, length: Durat
 #[test]
 fn s25_a_run_that_is_dropped_before_its_start_does_not_use_up_the_job() {
     for dropped_after in (0..600).step_by(30).map(ms) {
-        let (world, mut scheduler) = Scheduler::of(setting(), false);
+        let (world, mut scheduler) = Scheduler::of(two_clients(3), false);
         for master in [1, 2] {
             world.delay(0, master, ms(50));
         }
@@ -112,8 +115,7 @@ fn s25_a_copy_of_a_marker_may_arrive_after_its_source_is_removed() {
     let (cancel, cancelled) = oneshot::channel();
     let shared = world.clone();
     sim.start(0, async move |redlock| {
-        let job = job(0, false);
-        let request = job.request((&shared, redlock, 0), Wait::No, async |_| Ok(()));
+        let request = request_job((&shared, redlock, 0), Wait::No);
         tokio::select! {
             biased;
             _ = cancelled => {}
@@ -123,26 +125,17 @@ fn s25_a_copy_of_a_marker_may_arrive_after_its_source_is_removed() {
     let shared = world.clone();
     let mut duplicate = sim.start(1, async move |redlock| {
         sleep(ms(3_000)).await;
-        let job = job(0, false);
-        let request = job.request((&shared, redlock, 1), Wait::No, async |_| Ok(()));
-        request.await.unwrap()
+        request_job((&shared, redlock, 1), Wait::No).await.unwrap()
     });
-    assert!((0..200).any(|millis| {
-        sim.run_until(millis);
-        is_committed(0)
-    }));
+    run_until_true(&mut sim, 0..200, |_| is_committed(0));
     world.network().set_path(0, 0, Flaw::HELD);
     cancel.send(()).unwrap();
     let read_of_source = format!("1 {marker} 0 0");
-    assert!((3_000..3_300).any(|millis| {
-        sim.run_until(millis);
+    run_until_true(&mut sim, 3_000..3_300, |sim| {
         !sim.lines(&["c1 to m0", &read_of_source]).is_empty()
-    }));
+    });
     world.network().set_path(0, 0, Flaw::default());
-    assert!((3_000..3_300).any(|millis| {
-        sim.run_until(millis);
-        !(0..3).any(is_committed)
-    }));
+    run_until_true(&mut sim, 3_000..3_300, |_| !(0..3).any(is_committed));
     sim.run_until(4_000);
     assert!(matches!(duplicate.try_recv(), Ok(Outcome::AlreadyRan)));
     assert_eq!([0, 1, 2].map(is_committed), [false, true, true]);
@@ -158,9 +151,7 @@ fn s25_a_round_trip_that_has_recovered_does_not_prolong_the_wait_for_a_hung_mast
     let world = sim.world.clone();
     let mut outcome = sim.start(0, async move |redlock| {
         sleep(ms(10)).await;
-        let job = job(0, false);
-        let request = job.request((&world, redlock, 0), Wait::No, async |_| Ok(()));
-        request.await
+        request_job((&world, redlock, 0), Wait::No).await
     });
     sim.run_until(0);
     sim.world.delay(0, 0, ms(0));
@@ -180,21 +171,15 @@ fn s25_a_commit_that_was_lost_with_a_connection_and_taken_back_makes_nobody_skip
         let world = sim.world.clone();
         sim.start(client, async move |redlock| {
             sleep(ms(begin)).await;
-            let job = job(0, false);
-            let request = job.request((&world, redlock, client), Wait::Forever, async |_| Ok(()));
+            let request = request_job((&world, redlock, client), Wait::Forever);
             timeout(ms(limit), request).await
         })
     });
-    let pending_at = (0..60).find(|millis| {
-        sim.run_until(*millis);
+    run_until_true(&mut sim, 0..60, |sim| {
         !sim.lines(&["SET {jobs}:once:0:run"]).is_empty()
     });
-    assert!(pending_at.is_some());
-    let mut callers = sim.world.masters[0].connections();
-    callers.retain(|id| {
-        let network = sim.world.network();
-        network.client_of(*id) == 0 && network.set_of(*id) == Set::Caller
-    });
+    let mut callers = connections_of(&sim.world, &sim.world.masters[0], 0);
+    callers.retain(|id| sim.world.network().set_of(*id) == Set::Caller);
     forget(&sim, callers);
     sim.run_until(6_000);
     let outcome = outcome.try_recv().unwrap();
@@ -204,7 +189,7 @@ fn s25_a_commit_that_was_lost_with_a_connection_and_taken_back_makes_nobody_skip
 /// Ends the first client's runtime this long after its marker has reached the nearest master.
 /// Returns how often the job runs, while the other client repeats its request.
 fn runs_if_runtime_ends(after: Duration, order: DropOrder) -> usize {
-    let mut setting = setting();
+    let mut setting = two_clients(3);
     setting.has_two_sets = true;
     let (world, mut scheduler) = Scheduler::of(setting, false);
     let job = job(0, false);
@@ -266,13 +251,12 @@ fn s25_a_run_whose_runtime_ends_before_its_start_does_not_use_up_the_job() {
 
 #[test]
 fn s25_a_run_that_loses_its_lock_before_its_start_does_not_use_up_the_job() {
-    let (world, mut scheduler) = Scheduler::of(setting(), false);
+    let (world, mut scheduler) = Scheduler::of(two_clients(3), false);
     let job = job(0, false);
     let shared = world.clone();
-    let first = job.clone();
     scheduler.start(0, async move {
         let redlock = client::redlock(&shared, 0);
-        let request = first.request((&shared, &redlock, 0), Wait::No, async |_| Ok(()));
+        let request = request_job((&shared, &redlock, 0), Wait::No);
         assert!(request.await.is_err());
         pending().await
     });
@@ -294,7 +278,7 @@ fn s25_a_run_that_loses_its_lock_before_its_start_does_not_use_up_the_job() {
 #[test]
 fn p3_a_crowd_of_jobs_waits_cheaply() {
     for (names, until_success) in [(1, true), (300, false), (300, true)] {
-        let (world, mut scheduler) = Scheduler::of(setting(), false);
+        let (world, mut scheduler) = Scheduler::of(two_clients(3), false);
         start(&mut scheduler, 0, vec![job(0, until_success)], ms(5_000));
         scheduler.run_for(ms(1_000)).unwrap();
         let jobs = (0..300).map(|number| job(number % names, until_success));
@@ -310,7 +294,7 @@ fn p3_a_crowd_of_jobs_waits_cheaply() {
 pub(crate) fn after_a_half_written_marker(planted: Planted) -> Result<(), String> {
     let setting = Setting {
         planted,
-        ..setting()
+        ..two_clients(3)
     };
     let (world, mut scheduler) = Scheduler::of(setting, false);
     let job = job(0, false);
@@ -353,11 +337,7 @@ fn s25_a_run_waits_for_its_commit_while_its_lock_is_extended() {
         let section = async |_| Ok::<_, HoldError>(marker_at_start().unwrap());
         job.run(section).await.unwrap()
     });
-    let is_pending = |millis| {
-        sim.run_until(millis);
-        marker().is_some()
-    };
-    assert!((0..20).any(is_pending));
+    run_until_true(&mut sim, 0..20, |_| marker().is_some());
     for connection in sim.world.masters[0].connections() {
         let mut network = sim.world.network();
         let delay = match network.set_of(connection) {

@@ -11,6 +11,7 @@ use crate::engine::harness::{
     Simulation, connected, connections, forget, forget_connections, kinds, run_script,
 };
 use crate::engine::network::{Flaw, Health};
+use crate::scenarios::connections_of;
 
 /// One client tries a lock once, just after its connections have died, except to the first `spared`
 /// masters.
@@ -198,9 +199,7 @@ fn p3_a_waiter_whose_connections_have_died_gets_its_turn() {
             });
             sim.run_until(released);
             for master in &sim.world.masters {
-                let mut connections = master.connections();
-                connections.retain(|id| sim.world.network().client_of(*id) == 0);
-                forget(&sim, connections);
+                forget(&sim, connections_of(&sim.world, master, 0));
             }
             sim.run_until(released + 4_000);
             let case = format!("{kind:?}, {masters} masters, released at {released} ms");

@@ -14,6 +14,7 @@ use crate::engine::harness::{
     with_two_sets_and_timeout,
 };
 use crate::engine::network::{Flaw, Health};
+use crate::scenarios::run_until_true;
 use crate::workload::setting::Setting;
 
 /// Takes and releases every kind of lock again and again for 3 s. No call may fail.
@@ -69,12 +70,11 @@ fn a_swap_or_an_extension_gets_half_of_its_timeout_on_a_slow_connection() {
             let world = sim.world.clone();
             let tokens = || ["a", "b"].map(|key| world.masters[0].token(key));
             let before = tokens();
-            let executed = (99..200).find(|time| {
-                sim.run_until(*time);
+            let executed = run_until_true(&mut sim, 99..200, |_| {
                 call == "extend" || tokens() != before
             });
             spoil_connections(&sim, Flaw::delayed(ms(delay)));
-            sim.run_until(executed.unwrap() + delay);
+            sim.run_until(executed + delay);
             sim.world.network().end_delays();
             sim.run_until(3_000);
             done.try_recv().unwrap();

@@ -8,7 +8,8 @@ use redquorum::{Redlock, Wait};
 use tokio::time::sleep;
 
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::{LATENCY, START, first_result, healthy};
+use crate::engine::harness::{START, first_result};
+use crate::scenarios::two_clients;
 use crate::workload::lock_spec::Kind;
 
 const LEFTOVER: &str = "0123456789ab0123456789ab81234567890123456789";
@@ -50,9 +51,7 @@ fn assert_served(case: Case, within: Duration) -> bool {
         let request = redlock.lock("a").wait(wait);
         kind.acquire(request).await.ok().map(drop)
     };
-    // These seeds have two clients.
-    let mut settings = (1..).step_by(4).map(|seed| healthy(seed, LATENCY));
-    let setting = settings.find(|each| each.masters == case.masters).unwrap();
+    let setting = two_clients(case.masters);
     // Just before a single attempt, or when a waiter has queued.
     let slowed_at = match wait {
         Wait::No => START + ASKED - ms(5),
