@@ -4,12 +4,21 @@
 
 use std::time::Duration;
 
-use redquorum::{Builder, Guard, MemoryMaster, Redlock};
+use redquorum::{Builder, Guard, HoldError, MemoryMaster, Redlock};
 use tokio::time::sleep;
 
 pub(crate) use crate::support::time::ms;
 
 pub(crate) const KEY: &str = "orders:42";
+
+/// An application's error, as a section returns it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Lock(#[from] HoldError),
+    #[error("declined")]
+    Declined,
+}
 
 pub(crate) fn masters<const N: usize>() -> [MemoryMaster; N] {
     std::array::from_fn(|index| MemoryMaster::new(format!("m{}", index + 1)))

@@ -144,26 +144,21 @@ async fn an_undecided_extension_does_not_release_the_lock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s12_renewal_stops_at_the_release() {
-    for at in [1, 100, 333, 334, 400, 5_000] {
-        let masters = masters::<3>();
-        let lock = keep(&masters, SECOND).await;
-        sleep(ms(at)).await;
-        lock.release().await.unwrap();
-        assert_eq!(executed_in(&masters, 10 * SECOND).await, 0);
-        assert_no_keys(&masters);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s12_renewal_stops_when_the_guard_is_dropped() {
-    for at in [1, 100, 333, 334, 400, 5_000] {
-        let masters = masters::<3>();
-        let lock = keep(&masters, SECOND).await;
-        sleep(ms(at)).await;
-        drop(lock);
-        assert_eq!(executed_in(&masters, 10 * SECOND).await, 0);
-        assert_no_keys(&masters);
+async fn s12_renewal_stops_when_the_guard_is_released_or_dropped() {
+    for is_dropped in [false, true] {
+        for at in [1, 100, 333, 334, 400, 5_000] {
+            let masters = masters::<3>();
+            let lock = keep(&masters, SECOND).await;
+            sleep(ms(at)).await;
+            if is_dropped {
+                drop(lock);
+            } else {
+                lock.release().await.unwrap();
+            }
+            let executed = executed_in(&masters, 10 * SECOND).await;
+            assert_eq!(executed, 0, "at {at} ms, dropped: {is_dropped}");
+            assert_no_keys(&masters);
+        }
     }
 }
 

@@ -146,26 +146,20 @@ async fn s10_an_undecided_extension_leaves_the_deadline_and_the_keys() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s10_an_extension_that_reaches_nobody_is_undecided_at_once() {
-    let masters = masters::<3>();
-    let lock = hold(&masters, ms(1000)).await;
-    masters.iter().for_each(MemoryMaster::cut_off);
-    let began = Instant::now();
-    assert_unknown(lock.extend(ms(9000)).await, ms(988));
-    assert_eq!(began.elapsed(), Duration::ZERO);
-}
+async fn s10_an_extension_that_reaches_no_quorum_is_undecided_at_once_and_can_be_tried_again() {
+    for (reachable, ttl) in [(0, ms(9000)), (1, ms(1000))] {
+        let masters = masters::<3>();
+        let lock = hold(&masters, ms(1000)).await;
+        masters[reachable..].iter().for_each(MemoryMaster::cut_off);
+        let began = Instant::now();
+        assert_unknown(lock.extend(ttl).await, ms(988));
+        assert_eq!(began.elapsed(), Duration::ZERO);
 
-#[tokio::test(start_paused = true)]
-async fn s10_an_undecided_extension_can_be_tried_again() {
-    let masters = masters::<3>();
-    let lock = hold(&masters, ms(1000)).await;
-    masters[1].cut_off();
-    masters[2].cut_off();
-    assert_unknown(lock.extend(ms(1000)).await, ms(988));
-    masters[1].restart();
-    sleep(ms(400)).await;
-    assert_eq!(lock.extend(ms(1000)).await.unwrap(), ms(988));
-    assert_backed(&lock, &masters);
+        masters[reachable..2].iter().for_each(MemoryMaster::restart);
+        sleep(ms(400)).await;
+        assert_eq!(lock.extend(ms(1000)).await.unwrap(), ms(988));
+        assert_backed(&lock, &masters);
+    }
 }
 
 #[tokio::test(start_paused = true)]

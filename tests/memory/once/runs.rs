@@ -10,18 +10,10 @@ use redquorum::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::helpers::{KEY, delay, executed, heal, masters, masters_and_client, ms, redlock};
+use crate::helpers::{Error, KEY, delay, executed, heal, masters, masters_and_client, ms, redlock};
 use crate::support::kind::DAY;
 
 const MARKER: &str = "{orders:42}:once:charge:run";
-
-#[derive(Debug, thiserror::Error)]
-enum Error {
-    #[error(transparent)]
-    Lock(#[from] HoldError),
-    #[error("declined")]
-    Declined,
-}
 
 fn charge(redlock: &Redlock, until_success: bool) -> Once {
     let once = redlock.lock(KEY).once("charge", DAY);

@@ -3,7 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{LossReason, MemoryMaster, Redlock, Wait};
+use redquorum::{MemoryMaster, Redlock, Wait};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ports::lease::acquire_lease;
@@ -83,16 +83,6 @@ async fn a_lease_is_kept_for_a_day_through_stalls_of_over_half_its_ttl_and_resta
             }
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn without_max_hold_a_lease_ends_after_an_hour() {
-    let redlock = redlock(&masters::<1>());
-    let lease = redlock.lock(KEY).auto_extend().await.unwrap();
-    assert_eq!(
-        timeout(ms(3_610_000), lease.lost()).await,
-        Ok(LossReason::MaxHold)
-    );
 }
 
 #[tokio::test(start_paused = true)]

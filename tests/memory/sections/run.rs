@@ -10,16 +10,8 @@ use redquorum::blocking::{self, block_on};
 use redquorum::{HoldError, LeaseHandle, MemoryMaster, Outcome, Retry, Wait};
 use tokio::time::{sleep, timeout};
 
-use crate::helpers::{KEY, assert_no_keys, masters, ms, redlock};
+use crate::helpers::{Error, KEY, assert_no_keys, masters, ms, redlock};
 use crate::support::time::MINUTE;
-
-#[derive(Debug, thiserror::Error)]
-enum Error {
-    #[error(transparent)]
-    Lock(#[from] HoldError),
-    #[error("declined")]
-    Declined,
-}
 
 #[tokio::test(start_paused = true)]
 async fn one_question_mark_is_enough_whatever_the_value() -> anyhow::Result<()> {
