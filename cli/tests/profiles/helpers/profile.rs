@@ -29,7 +29,7 @@ pub struct Profile {
 
 impl Profile {
     pub const NO_CONFIG: Self = Self::working(
-        "no `CONFIG` or `CLIENT`",
+        "`CONFIG` and `CLIENT` are disabled",
         Rented::Arguments(&[
             "--rename-command",
             "CONFIG",
@@ -42,24 +42,24 @@ impl Profile {
     pub const CACHE: Self = Self {
         remedy: "noeviction",
         ..Self::working(
-            "an evicting cache",
+            "the server evicts keys when it is full",
             Rented::Arguments(&["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"]),
         )
     };
     pub const SHARDED: Self = Self::working(
-        "shards behind one address",
+        "several shards share one address",
         Rented::Behind(Imitation::SHARDED),
     );
     pub const REDIS_CLOUD: Self = Self {
         remedy: "without failover",
         ..Self::working(
-            "the same, with a false uptime and no replication ids",
+            "several shards share one address, and `INFO` has a false uptime and no replication ids",
             Rented::Behind(Imitation::REDIS_CLOUD),
         )
     };
-    pub const DISTANT: Self = Self::working("a round trip of 250 ms", Rented::Distant);
+    pub const DISTANT: Self = Self::working("a round trip takes 250 ms", Rented::Distant);
     pub const PREFIX_ACL: Self = Self {
-        name: "an ACL with `~app:*`, and the prefix `app:lock:`",
+        name: "the ACL allows only the keys `~app:*`, and your `key_prefix` is `app:lock:`",
         server: Rented::Acl("~app:* resetchannels &app:* +@all -@dangerous +info"),
         prefix: "app:lock:",
         fails: |feature| feature.is_fenced() || feature == Feature::Run,
@@ -68,7 +68,7 @@ impl Profile {
     pub const TAGGED_PREFIX_ACL: Self = Self {
         prefix: "app:{lock}:",
         ..Self::working(
-            "the same ACL, and the prefix `app:{lock}:`",
+            "the ACL allows only the keys `~app:*`, and your `key_prefix` is `app:{lock}:`",
             Self::PREFIX_ACL.server,
         )
     };
@@ -76,14 +76,17 @@ impl Profile {
         fails: Feature::is_fenced,
         remedy: "+info",
         ..Self::working(
-            "an ACL with `+@all -@dangerous`",
+            "the ACL is `+@all -@dangerous`",
             Rented::Acl("~* &* +@all -@dangerous"),
         )
     };
     pub const UNKNOWN_AUTHORITY: Self = Self {
         fails: |_| true,
         remedy: "#insecure",
-        ..Self::working("TLS from an unknown authority", Rented::UnknownAuthority)
+        ..Self::working(
+            "the TLS certificate is from an unknown authority",
+            Rented::UnknownAuthority,
+        )
     };
 
     pub fn failing(&self) -> BTreeSet<Feature> {
