@@ -17,7 +17,7 @@ use self::client::Lock;
 use self::situations::*;
 
 const HEAD: &str = "\
-| | `SET NX EX 900` | rslock | can't be stopped | can be stopped |
+| situation | `SET NX EX 900` | rslock | first pattern | second pattern |
 |---|---|---|---|---|
 ";
 
@@ -42,25 +42,49 @@ async fn column(lock: Lock) -> Vec<(&'static str, String)> {
     let [held_with_data, request_with_data] = kept;
     let [crash, hang] = crash_or_hang;
     vec![
-        ("three processes start with their server", start),
-        ("a held lock in a stall of 12 or 60 s", held_in_stall),
-        ("a request in a stall of 12 s", request_in_short_stall),
-        ("a request in a stall of 60 s", request_in_long_stall),
         (
-            "a held lock if the server restarts with its data",
+            "three processes ask for one lock as the server starts",
+            start,
+        ),
+        (
+            "the server hangs for 12 or 60 s while you hold a lock",
+            held_in_stall,
+        ),
+        (
+            "you ask for a free lock while the server hangs for 12 s",
+            request_in_short_stall,
+        ),
+        (
+            "you ask for a free lock while the server hangs for 60 s",
+            request_in_long_stall,
+        ),
+        (
+            "the server restarts from a snapshot while you hold a lock",
             held_with_data,
         ),
-        ("a request just after that restart", request_with_data),
-        ("a held lock if the server restarts empty", held_in_restart),
-        ("the same, if its holder is paused or cut off", cut_off),
         (
-            "a request just after an empty restart",
+            "you ask for a free lock just after a restart from a snapshot",
+            request_with_data,
+        ),
+        (
+            "the server restarts empty while you hold a lock",
+            held_in_restart,
+        ),
+        (
+            "the server restarts empty while the holder is paused or cut off",
+            cut_off,
+        ),
+        (
+            "you ask for a free lock just after the server restarts empty",
             request_after_restart,
         ),
-        ("others wait after a holder's crash", crash),
-        ("others wait if it never releases", hang),
-        ("the server forbids scripts", scriptless),
-        ("beside old clients", mixed),
+        ("how long a crashed holder blocks others", crash),
+        (
+            "how long a live holder blocks others if it never releases",
+            hang,
+        ),
+        ("the server forbids Lua scripts", scriptless),
+        ("your old `SET NX` code uses the same lock", mixed),
     ]
 }
 

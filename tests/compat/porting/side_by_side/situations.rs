@@ -53,7 +53,7 @@ impl Holder {
         match (rival.attempt(KEY).await.unwrap(), self.0.is_closed()) {
             (_, true) => "work stopped",
             (true, false) => "two holders",
-            (false, false) => "kept",
+            (false, false) => "lock kept",
         }
     }
 }
@@ -87,8 +87,8 @@ pub async fn three_start_with_their_server(lock: Lock) -> String {
     let holders = join_all([(); 3].map(start)).await;
     assert_eq!(holders.iter().flatten().count(), 1, "{lock:?}");
     match has_waited_for_quarantine(&server).await {
-        false => "one runs".into(),
-        true => "one runs, after 11 s".into(),
+        false => "one gets it".into(),
+        true => "one gets it after 11 s".into(),
     }
 }
 
@@ -102,9 +102,9 @@ pub async fn stall(lock: Lock, seconds: u64) -> [String; 2] {
         server.cont();
     };
     let request = match tokio::join!(rival.attempt("other"), stalling).0 {
-        Ok(true) => "waits",
-        Ok(false) => "seems busy",
-        Err(_) => "fails",
+        Ok(true) => "granted afterwards",
+        Ok(false) => "reported as busy",
+        Err(_) => "error",
     };
     [holder.fate(&rival).await.into(), request.into()]
 }
@@ -118,10 +118,10 @@ pub async fn restart(lock: Lock, keeps_data: bool) -> [String; 2] {
     }
     server.restart().await;
     let request = match rival.attempt("other").await {
-        Ok(true) if has_waited_for_quarantine(&server).await => "waits for up to 11 s",
-        Ok(true) => "works",
-        Ok(false) => "seems busy",
-        Err(_) => "fails",
+        Ok(true) if has_waited_for_quarantine(&server).await => "granted within 11 s",
+        Ok(true) => "granted at once",
+        Ok(false) => "reported as busy",
+        Err(_) => "error",
     };
     [holder.fate(&rival).await.into(), request.into()]
 }
@@ -152,7 +152,7 @@ pub async fn crash_or_hang(lock: Lock) -> [String; 2] {
     let hang = Duration::from_secs(12);
     sleep(hang).await;
     let after_hang = match time_to_live(&server).await + hang / 2 > first {
-        true => "`max_hold`, and 10 s".to_owned(),
+        true => "`max_hold` plus up to 10 s".to_owned(),
         false => after_crash.clone(),
     };
     [after_crash, after_hang]
@@ -168,8 +168,8 @@ pub async fn without_scripts(lock: Lock) -> String {
     };
     assert!(client.attempt(KEY).await.unwrap());
     match server.get(KEY).await {
-        Some(_) => "no release".into(),
-        None => "works".into(),
+        Some(_) => "releases fail".into(),
+        None => "locks work".into(),
     }
 }
 
@@ -200,7 +200,7 @@ pub async fn beside_old_clients(lock: Lock) -> String {
     ))
     .await;
     match overlaps.load(SeqCst) {
-        0 => "no overlap".into(),
+        0 => "one holder at a time".into(),
         count => format!("{count} overlaps"),
     }
 }
