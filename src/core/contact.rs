@@ -3,6 +3,8 @@
 //! Say a client lists only sentinel A, and a partition cuts off A, the primary and that client. B
 //! and C promote a replica, and A still names the old primary. But A knows that it has lost contact
 //! with B, C and that replica, so its reply does not count.
+//!
+//! The reply of a listed sentinel that refuses to name its peers always counts.
 
 /// How many of its known peers and replicas a sentinel is in contact with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

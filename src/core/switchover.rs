@@ -11,6 +11,8 @@
 //! clock is ahead, the short leases that this would endanger must have ended. A clock that was set
 //! meanwhile may have been ahead by any amount, and allows no proof.
 //!
+//! If O was itself promoted, the proof also waits until the overlap of that failover has ended.
+//!
 //! With the default drift, a client waits for 200 × d if the new primary's clock may be ahead by d.
 //! Any lease that still lasts then has a drift allowance of at least 2 × d.
 

@@ -3,6 +3,9 @@
 //! While its value is a token, it is *pending*: an attempt that may still fail. With the suffix of
 //! a minimum hold it is *committed*. That value is written only for a run that counts, so one copy
 //! proves the run, and anybody may copy it.
+//!
+//! Before a read gives up on a silent master, a new connection gets a third of [`limit_for_all`],
+//! unless that limit is below 1 s. After slow replies, that dial can start up to 5 s late.
 
 use std::slice;
 use std::sync::Arc;
