@@ -61,12 +61,11 @@ fn the_page_for_one_server_shows_the_code_that_is_tested() {
 
 /// The host has no upper bound on the version, so that `LATEST=1` tries the next one.
 #[test]
-fn the_exporter_is_tested_with_the_manuals_line_and_brings_no_crypto_provider() {
+fn the_exporter_is_tested_with_the_manuals_line() {
     let mut lines = include_str!("../../docs/monitoring.md").lines();
     let line = lines.find(|line| line.starts_with("metrics-exporter-prometheus = "));
     let unbounded = line.unwrap().replace("version = \"", "version = \">=");
     assert!(include_str!("../hosts/metrics/Cargo.toml").contains(&unbounded));
-    assert!(!include_str!("../hosts/metrics/Cargo.lock").contains("aws-lc"));
 }
 
 /// The library splits a list itself, and knows that a password may contain a comma.

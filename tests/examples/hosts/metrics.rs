@@ -110,6 +110,7 @@ async fn env_logger_gets_the_log_through_the_feature_log_of_tracing() {
     assert_contains!(log, "redquorum::master");
 }
 
+/// This also shows that the exporter, with the manual's features, brings no crypto provider.
 #[tokio::test]
 #[ignore = "make test-hosts"]
 async fn tls_without_any_provider_is_an_error_and_no_panic() {
