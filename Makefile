@@ -94,7 +94,7 @@ test-valkey: ## Run the tests that depend on the server's version on Valkey 9.1,
 lint: ## Check the format, and run clippy on everything
 	@scripts/need cc libssl
 	cargo fmt --all --check
-	cargo fmt --check --manifest-path tests/hosts/Cargo.toml
+	cargo fmt --all --check --manifest-path tests/hosts/Cargo.toml
 	@# S28: only the log's thread calls the subscriber. clippy.toml forbids the other macros.
 	! grep -rnE '\b(event|span)! *[({]' src --include='*.rs' --exclude-dir=log
 	cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
