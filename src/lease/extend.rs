@@ -63,8 +63,9 @@ impl VoteCounter for ExtensionVotes {
         }
     }
 
-    /// Turns one master's reply into its vote, and stores the reply in the lock's record. Also
-    /// calls the repair hook if the key may just have been put back on that master.
+    /// Turns one master's reply into its vote, and stores the reply in the lock's record. If the key
+    /// may just have been put back on that master, also calls the repair hook, which restores
+    /// related keys there, such as a job's marker.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
         self.counted.insert(master);
         let Some((answer, arrived)) = replies.answer(master).zip(replies.arrived(master)) else {

@@ -80,8 +80,8 @@ pub(super) fn register(started_at: Duration) {
     });
 }
 
-/// The memory addresses of this thread's recorders, one for each version of `metrics`. A changed
-/// address is the only sign that a new recorder was installed. No recorder is called.
+/// The memory addresses of this thread's two recorders, for versions 0.24 and 0.25 of the `metrics`
+/// crate. A changed address is the only sign of a new recorder. No recorder is called.
 pub(super) fn addresses() -> (usize, usize) {
     in_each_version!({ with_recorder(|recorder| ptr::from_ref(recorder).addr()) })
 }

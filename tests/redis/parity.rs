@@ -19,8 +19,6 @@ use crate::support::wait::{LIMIT, finished};
 use crate::support::{self, client};
 use crate::waiting::helpers;
 
-/// With this TTL or backoff, no extension, expiry or retry comes in time to pass a test that needs
-/// a notification.
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
 const KEY: &str = "stock";
 
@@ -53,6 +51,7 @@ impl Masters {
             Self::Real(fleet) => fleet.builder(),
             Self::Memory(masters) => support::builder().memory_masters(masters),
         };
+        // No extension, expiry or retry comes in time to pass a test that needs a notification.
         let retry = Retry::default().base(HOUR).cap(HOUR);
         let builder = support::pin_timeout(builder).ttl(HOUR).wait(HOUR);
         client::connect(builder.retry(retry)).await

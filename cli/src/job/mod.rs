@@ -390,7 +390,8 @@ impl Job {
             // supervisor has stopped, the shell's SIGCONT then cancels the stop.
             make_pending(SIGTSTP);
             self.stop_pending = true;
-            // A calling script must stop as well. Our own copy of the signal sets `stop_requested`.
+            // Signal the whole process group, so that a calling script stops too. The supervisor
+            // also receives this signal, and then sets `stop_requested`.
             signal_own_group(SIGTSTP);
         }
     }

@@ -33,7 +33,7 @@ pub(super) fn start(lease: &Arc<LeaseState>) {
 }
 
 /// Starts the monitor of a new lease if the key may have to be set on further masters, or put back.
-/// Such a lease needs a monitor even without automatic extension or a waiting holder.
+/// Such a lease needs a monitor even if it is not auto-extended, and nobody watches for its loss.
 pub(super) fn start_if_at_risk(lease: &Arc<LeaseState>) {
     // Some masters have refused the lock, for example because several clients asked at once. So the
     // key may be on just enough masters for a quorum. If one of those forgot the key, a second

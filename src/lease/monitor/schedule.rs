@@ -35,7 +35,7 @@ pub(in crate::lease) struct MonitorSchedule {
 #[derive(Default)]
 struct ScheduleState {
     phase: Phase,
-    /// A unique number, under which the monitor's timer is stored in the scheduler, and the lease
+    /// A unique number that identifies both the monitor's timer in the scheduler and this lease
     /// in the table of watched keys. `None` until [`Self::id`] is first called.
     id: Option<u64>,
     /// The connections on which this lease watches its key: the masters report changes of the key

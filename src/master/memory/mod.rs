@@ -73,6 +73,7 @@ pub struct MemoryMaster {
 
 struct Shared {
     address: Arc<str>,
+    /// When the master was created.
     origin: Instant,
     memory: Mutex<MemoryServer>,
 }

@@ -299,7 +299,8 @@ impl Liveness {
         }
         self.dials = self.dials.saturating_add(1);
         self.pause_began = None;
-        // A late dial may still succeed, so dial half as often while one is running.
+        // A holder that waits for this master may bypass the backoff ten times per TTL. Allow only
+        // five while an earlier dial is still running, because that dial may yet succeed.
         let dials_per_ttl = if has_late_dial { 5 } else { 10 };
         let is_due = |holder: &Holder| {
             now - holder.waits_since >= LONG_TIMEOUT.max(holder.ttl / dials_per_ttl)

@@ -48,7 +48,8 @@ pub(crate) struct Info {
     pub(super) is_read_only: bool,
     /// The previous replication id (`master_replid2`), and the offset at which that id ended.
     pub(super) previous: Option<(Arc<str>, u64)>,
-    /// The server was a replica, and has been a master since it got its `replid`.
+    /// `master_replid2` is set, so the server may have been promoted. A primary that restarts from
+    /// a snapshot has that id too; see [`Self::was_replica`].
     pub(super) is_promoted: bool,
     /// This server instance has never received data from a primary. Always false before Redis 7.
     pub(super) never_replicated: bool,

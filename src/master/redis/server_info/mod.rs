@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn s13_a_promoted_replica_that_nobody_saw_is_as_old_as_its_stamp() {
+    fn s13_a_server_first_seen_after_its_promotion_is_as_old_as_its_stamp() {
         let seen = [
             (0, promoted(1000), Some(990)),
             (5, promoted(1005), Some(990)),

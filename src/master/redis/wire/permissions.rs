@@ -1,4 +1,5 @@
-//! What each feature needs of a server, as ACL rules for the remedies in errors and health checks.
+//! Lists the commands and keys that each feature needs, and turns them into the ACL rules that
+//! errors and health checks tell the operator to add.
 
 use super::server_error::ServerError;
 use crate::format::key;
