@@ -69,16 +69,23 @@ async fn close_after_handshake(listener: &TcpListener, server: &str) {
 /// That is what a proxy does that ends TLS, while its server is down.
 #[tokio::test]
 async fn p5_a_peer_that_closes_after_each_handshake_is_dialled_ever_more_rarely() {
-    let server = Server::start().await;
-    let authority = Authority::new();
-    let url = authority.serve(&server, "here", &NO_CLIENTS).await;
+    let Some((url, ca_file)) = process::argument::<(String, PathBuf)>() else {
+        let server = Server::start().await;
+        let authority = Authority::new();
+        let url = authority.serve(&server, "here", &NO_CLIENTS).await;
+        let ca_file = authority.certificate("authority");
+        // OpenSSL would parse all the system's certificates before each dial. That takes as long as
+        // the pauses that are measured, and on a busy machine longer than the connect timeout.
+        let mut test = process::this_test(&(url, &ca_file));
+        return process::assert_passes(test.env("SSL_CERT_FILE", ca_file)).await;
+    };
     let (host, port) = url.rsplit_once(':').unwrap();
     let address = format!("127.0.0.1:{port}");
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("{host}:{}", listener.local_addr().unwrap().port());
     let builder = support::builder().masters([url]);
     let began = Instant::now();
-    let redlock = client::cold(builder.tls_ca_file(authority.certificate("authority")));
+    let redlock = client::cold(builder.tls_ca_file(ca_file));
     let closing = async {
         // The first dial of each of the two connections waits for nothing.
         for _ in 0..2 + 21 {

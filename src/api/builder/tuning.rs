@@ -45,6 +45,10 @@ impl Builder {
     ///
     /// If TCP has not connected within this time, the client starts again. Otherwise the handshake
     /// goes on in the background for up to 30 s, because the server may be working on it.
+    ///
+    /// With `tls-native-tls`, this time includes reading the system's certificates before each
+    /// connection, which can take OpenSSL 0.2 s of CPU time. If your process gets only a small share
+    /// of a core, raise the timeout, or let `SSL_CERT_FILE` name a file with fewer certificates.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
