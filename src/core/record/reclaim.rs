@@ -195,6 +195,15 @@ mod tests {
     }
 
     #[test]
+    fn a_restart_before_or_after_a_failover_does_not_hide_it() {
+        let restart = |when| failover(when, 0);
+        let is_failover = |first: Takeover, next| first.followed_by(next).is_failover_after(at(98));
+        assert!(is_failover(restart(99), failover(100, 10)));
+        assert!(is_failover(failover(100, 10), restart(102)));
+        assert!(!is_failover(restart(99), restart(102)));
+    }
+
+    #[test]
     fn s20_a_grant_of_the_old_primary_during_the_overlap_is_reclaimed_once() {
         let takeover = failover(100, 10);
         let mut grant = Grant::acquired(Lease::until(at(131)), at(101), takeover);
