@@ -120,8 +120,13 @@ impl Figure {
         let failures = readings
             .iter()
             .filter_map(|reading| reading.value.clone().err());
-        // A bar of zero forbids an event, such as a lost lock, and noise excuses none.
-        let has_forbidden_event = matches!(bar, Some((0.0, ..))) && turns_reached < turns;
+        // Noise excuses neither a turn that fails, nor an event that a bar of zero forbids, such as
+        // a lost lock.
+        let has_forbidden_event = match bar {
+            Some((0.0, ..)) => turns_reached < turns,
+            Some(_) => readings.iter().any(|reading| reading.value.is_err()),
+            None => false,
+        };
         Self {
             name: first.name.clone(),
             subject,

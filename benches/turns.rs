@@ -17,7 +17,7 @@ type Turns = HashMap<Subject, Vec<Vec<Reading>>>;
 /// better variant. It is chosen after all turns: the better one of each turn would turn noise into
 /// speed.
 ///
-/// If a bar is missed in fewer than [`TURNS_FOR_A_MISS`] turns, the remaining ones are added.
+/// If a figure falls short of its bar in fewer than [`TURNS_FOR_A_MISS`] turns, the remaining ones are added.
 pub async fn take_turns(
     subjects: &[Subject],
     options: &Options,
@@ -41,7 +41,8 @@ pub async fn take_turns(
             order.reverse();
         }
         figures = summarise(&subjects, &turns);
-        if !figures.iter().any(|figure| figure.is_missed) {
+        let falls_short = |figure: &Figure| matches!(figure.bar, Some((_, false)));
+        if !figures.iter().any(falls_short) {
             break;
         }
     }
@@ -124,6 +125,7 @@ mod tests {
             (2.0, [3, 3, 1, 3, 3], (5, false)),
             (2.0, [3, 3, -1, 3, 3], (5, true)),
             (0.0, [1, 0, 0, 0, 0], (5, true)),
+            (2.0, [-1, 1, 1, 1, 1], (5, true)),
         ] {
             let mut given = given.into_iter().map(f64::from);
             let figures = take_turns(&[Redquorum], &options, async |_| {
@@ -134,6 +136,16 @@ mod tests {
             let figure = figures.await.remove(0);
             assert_eq!((figure.turns, figure.is_missed), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_figure_that_falls_short_in_three_turns_gets_five() {
+        let options = Options::parse_from(["", "--turns", "3", "--seconds", "0"]);
+        let mut given = [3.0, 1.0, 3.0, 3.0, 3.0].into_iter();
+        let figures = take_turns(&[Redquorum], &options, async |_| {
+            vec![Reading::new("row", Worst("ms"), Ok(given.next().unwrap())).bar(Value(2.0))]
+        });
+        assert_eq!(figures.await[0].turns, 5);
     }
 
     #[tokio::test]
