@@ -20,7 +20,7 @@ mod leaks;
 mod max_outage;
 mod slow_master;
 mod wait_limit;
-mod waiting;
+mod waiting_cost;
 
 use redquorum::{MemoryMaster, Redlock};
 use support::call::Call;

@@ -9,31 +9,14 @@
 #[macro_use]
 extern crate redquorum_test_support as support;
 
+mod basic;
 mod checkout;
 mod helpers;
 mod hosts;
 mod job;
 mod leader;
 mod manual;
+mod tested;
 mod textbook;
 
 use helpers::{masters, program, provider};
-use masters::Masters;
-use program::{Log, Program, example};
-
-#[tokio::test]
-async fn basic_with_a_comma_in_the_password() {
-    let masters = Masters::start(&["--requirepass", "se,cret"]).await;
-    let log = Log::new();
-    let mut basic = Program::start(&mut masters.example("basic"), &log);
-    assert!(basic.exit().await.success());
-    assert_eq!(log.count("the stock is updated"), 1);
-    assert_eq!(log.count("so it grants no locks for"), 3);
-}
-
-#[tokio::test]
-async fn tested() {
-    let log = Log::new();
-    let mut tested = Program::start(&mut example("tested"), &log);
-    assert!(tested.exit().await.success());
-}

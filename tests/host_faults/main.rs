@@ -10,9 +10,9 @@
 extern crate redquorum_test_support as support;
 
 mod helpers;
+mod log_at_exit;
 mod logging_and_metrics;
 mod name_server;
-mod shutdown;
 mod system_limits;
 
 use helpers::{fault, holder, recorder, stderr};

@@ -98,22 +98,6 @@ async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
 }
 
 #[tokio::test]
-async fn the_quarantine_after_an_outage_is_logged_once() {
-    let log = Log::of_process();
-    let mut server = Server::start().await;
-    let address = server.addr();
-    server.kill();
-    let builder = redquorum::Redlock::builder().masters([server.url()]);
-    let redlock = client::cold(builder.ttl(Duration::from_secs(3)));
-    redlock.masters().await;
-    let count = |words| log.count(address, words);
-    eventually("the outage is logged", async || count("no vote") > 0).await;
-    server.restart().await;
-    eventually("the return is logged", async || count("votes again") > 0).await;
-    assert_eq!(count("in quarantine"), 1);
-}
-
-#[tokio::test]
 async fn a_permission_that_a_script_lacks_is_logged_once() {
     let log = Log::of_process();
     for denied in ["-publish", "-zadd"] {
@@ -133,24 +117,6 @@ async fn a_permission_that_a_script_lacks_is_logged_once() {
         eventually("it is logged", async || lines().await > 0).await;
         assert_eq!(lines().await, 1, "{denied}");
     }
-}
-
-#[tokio::test]
-async fn an_outage_during_a_quarantine_is_logged() {
-    let log = Log::of_process();
-    let mut server = Server::start().await;
-    let address = server.addr();
-    let builder = redquorum::Redlock::builder().masters([server.url()]);
-    let redlock = client::cold(builder.ttl(LONG_TTL));
-    redlock.masters().await;
-    let count = |words| log.count(address, words);
-    eventually("the quarantine is logged", async || {
-        count("the server has just started or taken over, so it grants no locks for") > 0
-    })
-    .await;
-    assert_eq!(count("no vote"), 0);
-    server.kill();
-    eventually("the outage is logged", async || count("no vote") > 0).await;
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use redquorum::{Fault, MemoryMaster, Wait};
 use tokio::time::{advance, sleep};
+use tracing_subscriber::filter::LevelFilter;
 
 use crate::collector::Log;
 use crate::helpers::*;
@@ -249,5 +250,34 @@ async fn each_lost_lock_is_logged_once_with_its_reason() {
                 .any(|line| line.contains(name) && line.contains(reason)),
             "{name}: {lines:?}"
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn locks_that_are_lost_together_are_counted_and_each_has_a_debug_line() {
+    for count in [1, 2, 64] {
+        let (log, _logging) = Log::of_thread_at(LevelFilter::DEBUG);
+        let (masters, redlock) = masters_and_client::<3>();
+        let mut guards = Vec::new();
+        for number in 0..count {
+            guards.push(
+                redlock
+                    .lock(format!("r{number}"))
+                    .auto_extend()
+                    .await
+                    .unwrap(),
+            );
+        }
+        masters.iter().for_each(MemoryMaster::kill);
+        sleep(ms(21_000)).await;
+        let each = log.lines_with("redquorum::incident: a lock was lost");
+        assert_eq!(each.len(), count);
+        let warnings = log.lines_with("WARN");
+        assert_eq!(warnings.len(), count.min(2), "{warnings:#?}");
+        assert_eq!(warnings.concat().matches("\"r").count(), count.min(11));
+        let end = format!(
+            "{count} locks were lost because no quorum extended them; none in the last 10 s count={count} "
+        );
+        assert!(count == 1 || warnings[1].contains(&end), "{warnings:#?}");
     }
 }

@@ -1,12 +1,10 @@
 //! The log grows with incidents, and not with requests, also in a 15 s outage of real servers.
 
-use std::future::pending;
 use std::time::Duration;
 
 use futures::future::join_all;
 use redquorum::{MemoryMaster, Redlock, Wait};
 use tokio::time::{interval, sleep, timeout};
-use tracing_subscriber::filter::LevelFilter;
 
 use crate::collector::Log;
 use crate::helpers::*;
@@ -16,7 +14,7 @@ use crate::support::wait::eventually;
 use crate::support::{client, process};
 
 #[track_caller]
-fn assert_lines(log: &Log, parts: &[&str]) {
+pub(super) fn assert_lines(log: &Log, parts: &[&str]) {
     let lines = log.lines();
     assert_eq!(lines.len(), parts.len(), "{lines:#?}");
     for (line, part) in lines.iter().zip(parts) {
@@ -89,75 +87,22 @@ async fn a_quorum_that_comes_and_goes_is_one_incident() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn locks_that_are_lost_together_are_counted_and_each_has_a_debug_line() {
-    for count in [1, 2, 64] {
-        let (log, _logging) = Log::of_thread_at(LevelFilter::DEBUG);
-        let (masters, redlock) = masters_and_client::<3>();
-        let mut guards = Vec::new();
-        for number in 0..count {
-            guards.push(
-                redlock
-                    .lock(format!("r{number}"))
-                    .auto_extend()
-                    .await
-                    .unwrap(),
-            );
-        }
-        masters.iter().for_each(MemoryMaster::kill);
-        sleep(ms(21_000)).await;
-        let each = log.lines_with("redquorum::incident: a lock was lost");
-        assert_eq!(each.len(), count);
-        let warnings = log.lines_with("WARN");
-        assert_eq!(warnings.len(), count.min(2), "{warnings:#?}");
-        assert_eq!(warnings.concat().matches("\"r").count(), count.min(11));
-        let end = format!(
-            "{count} locks were lost because no quorum extended them; none in the last 10 s count={count} "
-        );
-        assert!(count == 1 || warnings[1].contains(&end), "{warnings:#?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_losses_and_stopped_sections_repeat_under_the_target_of_incidents() {
-    let (log, _logging) = Log::of_thread_at(LevelFilter::DEBUG);
-    let (masters, redlock) = masters_and_client::<1>();
-    for _ in 0..3 {
-        let section = redlock.lock(KEY).hold(|_| pending::<()>());
-        timeout(ms(10), section).await.unwrap_err();
-    }
-    masters[0].reject(true);
-    for _ in 0..3 {
-        redlock.lock(KEY).try_once().await.unwrap_err();
-    }
-    // A filter matches each target that starts with its own.
-    assert_eq!(log.lines_with("redquorum::incident").len(), 4);
-    let stopped = log.lines_with("redquorum::incident: a caller dropped");
-    assert_eq!(stopped.len(), 3);
-    let repeats = log.lines_with("redquorum::repeat: a request found no quorum");
-    assert_eq!(repeats.len(), 2);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_shutdown_or_drain_logs_what_was_only_counted() {
-    for drains in [false, true] {
+async fn a_request_that_waits_for_masters_says_so_once() {
+    for taken_first in [Duration::ZERO, ms(1000)] {
         let (log, _logging) = Log::of_thread();
-        let redlock = redlock(&masters::<1>());
-        for _ in 0..64 {
-            let section = redlock.lock(KEY).hold(|_| pending::<()>());
-            timeout(ms(10), section).await.unwrap_err();
-        }
-        if drains {
-            redlock.drain(ms(1000)).await.unwrap();
-        } else {
-            redlock.shutdown(ms(1000)).await.unwrap();
-        }
-        assert_lines(
-            &log,
-            &[
-                "a caller dropped",
-                "so far, 64 sections were dropped by their callers",
-            ],
-        );
+        let masters = masters::<3>();
+        take_elsewhere(&masters, None);
+        let down = masters.clone();
+        tokio::spawn(async move {
+            sleep(taken_first).await;
+            down.iter().for_each(MemoryMaster::kill);
+        });
+        tokio::task::yield_now().await;
+        let refused = redlock(&masters).lock(KEY).wait(ms(5000)).await;
+        assert!(refused.is_err());
+        let lines = log.lines();
+        assert_eq!(lines.len(), 1, "{lines:?}");
+        assert!(lines[0].contains("can't lock"), "{lines:?}");
     }
 }
 

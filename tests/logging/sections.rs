@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::collector::Log;
 use crate::helpers::*;
+use crate::outage::assert_lines;
 use crate::support::fleet::Fleet;
 use crate::support::kind::{DAY, Kind};
 use crate::support::runtime::current_thread;
@@ -207,4 +208,28 @@ fn a_thread_local_runtime_reports_its_sections_when_its_thread_ends() {
             .contains("a runtime ended")
     };
     main.block_on(eventually("it is logged", is_logged));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_or_drain_logs_what_was_only_counted() {
+    for drains in [false, true] {
+        let (log, _logging) = Log::of_thread();
+        let redlock = redlock(&masters::<1>());
+        for _ in 0..64 {
+            let section = redlock.lock(KEY).hold(|_| pending::<()>());
+            timeout(ms(10), section).await.unwrap_err();
+        }
+        if drains {
+            redlock.drain(ms(1000)).await.unwrap();
+        } else {
+            redlock.shutdown(ms(1000)).await.unwrap();
+        }
+        assert_lines(
+            &log,
+            &[
+                "a caller dropped",
+                "so far, 64 sections were dropped by their callers",
+            ],
+        );
+    }
 }

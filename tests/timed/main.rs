@@ -7,6 +7,7 @@ extern crate redquorum_test_support as support;
 mod cancellation;
 mod extension;
 mod loss;
+mod once;
 mod outage;
 mod overload;
 mod waiting;

@@ -1,20 +1,20 @@
 //! Bursts that need a whole CPU.
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use redquorum::{Redlock, Wait};
+use futures::{StreamExt, stream};
 use tokio::task::JoinSet;
 
+use crate::outage::short_stalls::cycle;
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
-use crate::support::proxy::Flow;
+use crate::support::machine;
 use crate::support::rng::random;
 use crate::support::wait::LIMIT;
-use crate::support::{builder, client, machine};
 
 /// So many requests at a time, for a lock each. One of three masters is killed or stopped when a
 /// part of them has been served.
-async fn assert_served(kind: Kind, requests: usize) {
+pub(super) async fn assert_served(kind: Kind, requests: usize) {
     let mut fleet = Fleet::start(3).await;
     let redlock = fleet.client().await;
     let size = if kind.is_permit() { 3 } else { 1 };
@@ -50,41 +50,26 @@ async fn more_requests_than_the_masters_have_room_for_are_served() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn twenty_thousand_jobs_are_served() {
-    let _alone = machine::alone().await;
-    for kind in [Kind::Once, Kind::OnceUntilSuccess] {
-        assert_served(kind, 20_000).await;
+/// Keeps every core busy until the result is dropped.
+fn load_cores() -> Arc<()> {
+    let load = Arc::new(());
+    for _ in 0..2 * std::thread::available_parallelism().unwrap().get() {
+        let load = Arc::downgrade(&load);
+        std::thread::spawn(move || {
+            while load.strong_count() > 0 {
+                std::hint::spin_loop();
+            }
+        });
     }
+    load
 }
 
-/// Requests these jobs at once, and returns how many of them ran.
-async fn runs(redlock: &Redlock, jobs: std::ops::Range<usize>) -> usize {
-    let calls = jobs.map(|job| Kind::Once.call(redlock, &job.to_string()));
-    let requests = JoinSet::from_iter(calls.map(|call| call.hold(Wait::Forever, || ())));
-    let results = requests.join_all().await.into_iter();
-    results.map(|ran| usize::from(ran.unwrap())).sum()
-}
-
-/// Connecting takes four round trips, and a burst queues up in the client. Neither counts as the
-/// master's time to answer.
-#[tokio::test(flavor = "multi_thread")]
-async fn s25_the_only_copy_is_enough_for_a_new_client_and_in_a_burst() {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn p2_a_burst_of_requests_on_busy_cores_is_granted() {
     let _alone = machine::alone().await;
     let fleet = Fleet::start(3).await;
-    let old = fleet.client().await;
-    for first in (0..6_000).step_by(50) {
-        assert_eq!(runs(&old, first..first + 50).await, 50);
-    }
-    old.settled().await;
-    fleet[0].wipe().await;
-    fleet[1].wipe().await;
-
-    let far = fleet.proxies().await.pop().unwrap();
-    far.both(Flow::Delay(Duration::from_millis(175)));
-    let new = client::cold(builder().masters([fleet[0].url(), fleet[1].url(), far.url()]));
-    assert_eq!(runs(&new, 0..1).await, 0);
-    // The burst meets connections that stand.
-    new.masters().await;
-    assert_eq!(runs(&new, 1..6_000).await, 0);
+    let redlock = fleet.cold_client();
+    let _load = load_cores();
+    let order = |number| cycle(Kind::Fenced, &redlock, number);
+    stream::iter(0..800).for_each_concurrent(200, order).await;
 }

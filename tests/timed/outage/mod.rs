@@ -1,4 +1,4 @@
 //! Masters that hang, stall or are gone, under a load that needs a whole CPU (P1, P2).
 
 mod held_locks;
-mod requests;
+pub(super) mod short_stalls;

@@ -1,12 +1,10 @@
-//! With default timeouts, neither a short stall nor busy cores cause an error (P2).
+//! With default timeouts, a short stall of the masters or the client causes no error (P2).
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use futures::{StreamExt, stream};
 use redis::cmd;
 use redquorum::{Redlock, Wait};
 use tokio::process::Command;
@@ -80,7 +78,7 @@ async fn assert_still_open(urls: &[String], before: &BTreeSet<String>) {
 }
 
 /// Acquires without waiting, and releases.
-async fn cycle(kind: Kind, redlock: &Redlock, number: usize) {
+pub(crate) async fn cycle(kind: Kind, redlock: &Redlock, number: usize) {
     let name = format!("{kind:?}:{number}");
     let held = finished(kind.call(redlock, &name).acquire(Wait::No)).await;
     held.expect(&name).release().await.expect(&name);
@@ -129,30 +127,6 @@ async fn stalled_client() {
 async fn p2_a_stall_of_the_clients_runtime_or_process_causes_no_error() {
     let _alone = machine::alone().await;
     let fleet = Fleet::start(3).await;
-    let mut client = process::test("outage::requests::stalled_client", &fleet.urls());
+    let mut client = process::test("outage::short_stalls::stalled_client", &fleet.urls());
     process::assert_passes(&mut client).await;
-}
-
-/// Keeps every core busy until the result is dropped.
-fn load_cores() -> Arc<()> {
-    let load = Arc::new(());
-    for _ in 0..2 * std::thread::available_parallelism().unwrap().get() {
-        let load = Arc::downgrade(&load);
-        std::thread::spawn(move || {
-            while load.strong_count() > 0 {
-                std::hint::spin_loop();
-            }
-        });
-    }
-    load
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn p2_a_burst_of_requests_on_busy_cores_is_granted() {
-    let _alone = machine::alone().await;
-    let fleet = Fleet::start(3).await;
-    let redlock = fleet.cold_client();
-    let _load = load_cores();
-    let order = |number| cycle(Kind::Fenced, &redlock, number);
-    stream::iter(0..800).for_each_concurrent(200, order).await;
 }
