@@ -2,7 +2,7 @@
 //! checks find bugs. The others script cases that few seeds reach.
 
 mod acquire;
-mod connect;
+mod cancellation;
 mod connection;
 mod extension;
 mod failover;

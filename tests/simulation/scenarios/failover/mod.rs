@@ -1,9 +1,11 @@
-//! Scripted failovers of a single master, and the seeds whose plans have a rare shape.
+//! Scripted failovers of a single master, faults of its sentinels, and the seeds whose plans have a
+//! rare shape.
 
 mod back_to_back;
 mod backlog;
 mod frozen_primary;
 mod held_locks;
+mod sentinel;
 mod switchover;
 
 use super::random_seeds::Campaign;

@@ -2,9 +2,9 @@
 
 use tokio::time::sleep;
 
-use super::{ROUND_TRIP, time_to_fail};
+use super::{ROUND_TRIP, SETTLED, time_to_fail};
 use crate::engine::clock::ms;
-use crate::engine::harness::{connected, run_script, set_delays};
+use crate::engine::harness::{Simulation, connected, run_script, set_delays};
 use crate::engine::master::Kept;
 use crate::engine::network::Health;
 use crate::engine::server::Next;
@@ -66,4 +66,22 @@ fn a_master_that_restarts_while_nobody_asks_votes_after_the_longest_pause() {
             lock.release().await.unwrap();
         }
     });
+}
+
+/// Master 2 grants the lock and then stalls, so only the first attempt can win.
+#[test]
+fn p2_an_attempt_keeps_waiting_for_a_slow_master_if_a_broken_one_stays_down() {
+    let mut sim = Simulation::of(3);
+    let mut held = sim.try_once_after(SETTLED + 10);
+    let world = sim.world.clone();
+    for (master, time) in [(0, 0), (1, 0), (2, 30)] {
+        sim.run_until(SETTLED + time);
+        world.set_health(master, Health::Stalled);
+    }
+    sim.run_until(SETTLED + 80);
+    world.kill(1);
+    sim.run_until(SETTLED + 300);
+    world.set_health(0, Health::Up);
+    sim.run_until(SETTLED + 310);
+    held.try_recv().unwrap().unwrap();
 }

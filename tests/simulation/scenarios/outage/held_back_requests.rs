@@ -1,12 +1,12 @@
 //! A crowd of requests meets masters that hang. Its attempts are held back, which must not change
 //! their results.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::{HoldError, LockError, Redlock, Request};
+use redquorum::{LockError, Redlock, Request};
 use redquorum_test_support::single_round;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
@@ -28,7 +28,7 @@ fn start_crowd(redlock: &Redlock) -> Vec<JoinHandle<Result<(), LockError>>> {
 }
 
 /// Runs `task` two seconds into a hang of a majority, beside a crowd that must be served too.
-fn beside_a_crowd(masters: usize, task: impl AsyncFnOnce(&Redlock) + 'static) {
+pub(crate) fn beside_a_crowd(masters: usize, task: impl AsyncFnOnce(&Redlock) + 'static) {
     let mut sim = Simulation::of(masters);
     let mut done = sim.start(0, async |redlock| {
         let crowd = start_crowd(redlock);
@@ -96,20 +96,5 @@ fn p2_a_single_attempt_that_was_held_back_is_granted_when_the_hang_ends() {
         sleep(BEGIN + ms(HANG - 500) - now()).await;
         let request = redlock.lock("a").retry(single_round());
         drop(request.await.unwrap());
-    });
-}
-
-#[test]
-fn a_job_that_was_held_back_runs_once() {
-    beside_a_crowd(3, async |redlock| {
-        let runs = Cell::new(0);
-        let requests = (0..64).map(|_| {
-            let job = redlock.lock("a").once("job", ms(60_000));
-            job.run(async |_| Ok::<_, HoldError>(runs.replace(runs.get() + 1)))
-        });
-        for result in join_all(requests).await {
-            let _ = result.unwrap();
-        }
-        assert_eq!(runs.get(), 1);
     });
 }

@@ -1,22 +1,19 @@
-//! Masters that hang: the cost to requests and waiters, and which connections are kept.
+//! Masters that hang: the cost to requests and waiters.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use futures::future::join_all;
 use redquorum::{Redlock, Wait};
 use tokio::time::{sleep, timeout};
 
-use super::{ROUND_TRIP, SETTLED, time_to_fail};
+use super::{ROUND_TRIP, stall_all, time_to_fail};
 use crate::checks::progress::outage;
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{
-    LATENCY, Simulation, connected, connections, cycle, healthy, kinds, run_script, set_delays,
-    simulate,
+    LATENCY, Simulation, connected, healthy, run_script, set_delays, simulate,
 };
-use crate::engine::network::{Flaw, Health};
-use crate::engine::world::World;
+use crate::engine::network::Health;
 use crate::workload::client;
 use crate::workload::setting::DEFAULT_TTL;
 
@@ -65,12 +62,6 @@ fn all_waiters_give_up_when_a_majority_stalls() {
     }
 }
 
-async fn stall_all(world: &World) {
-    world.set_health_of_all(Health::Stalled);
-    sleep(ms(500)).await;
-    world.set_health_of_all(Health::Up);
-}
-
 #[test]
 fn masters_that_hang_from_the_start_cost_one_timeout_and_no_caller_waits_for_another() {
     run_script(async |world| {
@@ -117,55 +108,6 @@ fn nobody_waits_for_a_connection_to_a_master_that_hangs() {
 }
 
 #[test]
-fn p2_a_stall_of_all_masters_causes_no_error_and_costs_no_connection() {
-    run_script(async |world| {
-        let redlock = connected(world).await;
-        let before = connections(world);
-        let is_over = Cell::new(false);
-        let workers = join_all(kinds().map(async |kind| {
-            while !is_over.get() {
-                cycle(kind, &redlock).await;
-            }
-        }));
-        tokio::join!(workers, async {
-            for pause in [20, 23] {
-                sleep(ms(pause)).await;
-                stall_all(world).await;
-            }
-            is_over.set(true);
-        });
-        sleep(ms(500)).await;
-        assert_eq!(connections(world), before);
-    });
-}
-
-/// The first stall is long enough for a new connection to be tried, which is a little quicker.
-#[test]
-fn a_connection_that_answers_between_two_stalls_is_kept() {
-    for gap in 1..=20 {
-        run_script(async move |world| {
-            let redlock = connected(world).await;
-            let before = connections(world);
-            for connection in &before {
-                world
-                    .network()
-                    .spoil(*connection, Flaw::delayed(2 * ROUND_TRIP));
-            }
-            world.set_health_of_all(Health::Stalled);
-            let (lock, ()) = tokio::join!(redlock.lock("a").try_once(), async {
-                sleep(ms(600)).await;
-                world.set_health_of_all(Health::Up);
-                sleep(ms(gap)).await;
-                stall_all(world).await;
-            });
-            lock.unwrap().release().await.unwrap();
-            sleep(ms(500)).await;
-            assert_eq!(connections(world), before, "{gap} ms between the stalls");
-        });
-    }
-}
-
-#[test]
 fn p3_a_waiter_gets_a_lock_that_is_released_during_a_stall() {
     run_script(async |world| {
         let guard = connected(world).await.lock("a").await.unwrap();
@@ -178,19 +120,31 @@ fn p3_a_waiter_gets_a_lock_that_is_released_during_a_stall() {
     });
 }
 
-/// A new connection would be no faster, so the old one stays, and so does its attempt.
+/// An extension finds all masters late. The last is still stalled when the next lock is taken.
 #[test]
-fn p2_a_stalled_master_keeps_its_connections() {
-    let mut sim = Simulation::of(1);
-    let mut held = sim.try_once_after(SETTLED + 10);
-    let connections = |sim: &Simulation| BTreeSet::from_iter(sim.world.masters[0].connections());
-    sim.run_until(SETTLED);
-    let before = connections(&sim);
-    sim.world.set_health(0, Health::Stalled);
-    sim.run_until(SETTLED + 800);
-    assert_eq!(connections(&sim).len(), before.len() + 1);
-    sim.world.set_health(0, Health::Up);
-    sim.run_until(SETTLED + 1_000);
-    held.try_recv().unwrap().unwrap();
-    assert!(connections(&sim).is_superset(&before));
+fn a_late_master_is_skipped_only_after_the_master_timeout() {
+    for (timeout, stalled_for, grants) in [(None, 300, 2), (Some(500), 300, 3), (Some(500), 600, 2)]
+    {
+        let mut sim = Simulation::with_timeout(3, timeout);
+        let mut granted = sim.start(0, async move |redlock| {
+            let first = redlock.lock("a").await.unwrap();
+            sleep(ms(100)).await;
+            let (extended, ()) = tokio::join!(first.extend(ms(10_000)), sleep(ms(stalled_for)));
+            extended.unwrap();
+            let second = redlock.lock("b").await.unwrap();
+            sleep(ms(100)).await;
+            second.granted()
+        });
+        for (time, masters, health) in [
+            (100, 0..3, Health::Stalled),
+            (200, 0..2, Health::Up),
+            (130 + stalled_for, 2..3, Health::Up),
+        ] {
+            sim.run_until(time);
+            masters.for_each(|master| sim.world.set_health(master, health));
+        }
+        sim.run_until(1_000);
+        let case = format!("{timeout:?}, stalled for {stalled_for} ms");
+        assert_eq!(granted.try_recv(), Ok(grants), "{case}");
+    }
 }

@@ -3,15 +3,14 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use futures::FutureExt;
 use futures::future::join_all;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
-use redquorum::{HoldError, LockError, Outcome, Redlock, Wait};
+use redquorum::{LockError, Redlock};
 use tokio::task::unconstrained;
 use tokio::time::sleep;
 
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::{LATENCY, START, Simulation, first_result, healthy, simulate};
+use crate::engine::harness::{LATENCY, START, first_result, healthy, simulate};
 use crate::engine::network::Flaw;
 use crate::engine::world::World;
 use crate::workload::setting::Setting;
@@ -127,65 +126,4 @@ fn p3_a_waiter_adds_no_attempts_to_the_load_of_masters_that_slow_down() {
         });
         assert_eq!(counted, Some(2), "the first and the last, at {delay:?}");
     }
-}
-
-/// A job of its own, which must run.
-fn job(redlock: &Redlock, number: usize, wait: Wait) -> impl Future<Output = ()> + use<> {
-    let request = redlock.lock(format!("burst:{number}")).wait(wait);
-    let running = request
-        .once("run", ms(60_000))
-        .run(async |_run| Ok::<_, HoldError>(()));
-    running.map(|outcome| assert_eq!(outcome.unwrap(), Outcome::Ran(())))
-}
-
-/// Requests `early` jobs as one of three masters begins to hang, and 300 more after 600 ms. Returns
-/// how many hold their locks while that master is still waited for.
-fn locks_of_jobs_beside_a_hung_master(early: usize, wait: Wait) -> usize {
-    let mut sim = Simulation::of(3);
-    let mut served = sim.start(0, async move |redlock| {
-        let spawn = |number| tokio::spawn(job(redlock, number, wait));
-        sleep(ms(10)).await;
-        let mut jobs = Vec::from_iter((0..early).map(spawn));
-        sleep(ms(600)).await;
-        jobs.extend((early..early + 300).map(spawn));
-        let asked = now();
-        drop(redlock.lock("plain").await.unwrap());
-        assert!(now() - asked < ms(10), "other requests don't wait");
-        join_all(jobs).await.iter().all(Result::is_ok)
-    });
-    sim.run_until(5);
-    sim.world.network().set_path(0, 0, Flaw::HELD);
-    sim.run_until(900);
-    let keys = sim.world.masters[1].keys();
-    sim.run_until(1_700);
-    assert_eq!(served.try_recv(), Ok(true), "{early}, {wait:?}");
-    keys.iter().filter(|key| key.contains("burst:")).count()
-}
-
-/// Each job waits for the hung master with its lock held, and each held lock must be extended.
-#[test]
-fn new_jobs_take_no_locks_while_many_others_wait_for_a_hung_minority() {
-    assert_eq!(locks_of_jobs_beside_a_hung_master(256, Wait::Forever), 256);
-    assert_eq!(locks_of_jobs_beside_a_hung_master(255, Wait::Forever), 555);
-}
-
-#[test]
-fn jobs_with_little_time_do_not_wait_for_those_before_them() {
-    for wait in [Wait::No, ms(1_200).into()] {
-        assert_eq!(locks_of_jobs_beside_a_hung_master(256, wait), 556);
-    }
-}
-
-#[test]
-fn jobs_that_nobody_polls_delay_no_other_job() {
-    let mut sim = Simulation::of(3);
-    let mut served = sim.start(0, async |redlock| {
-        let jobs = (1..=1_500).map(|number| job(redlock, number, Wait::Forever));
-        let mut batch = FuturesUnordered::from_iter(jobs);
-        batch.next().await;
-        job(redlock, 0, Wait::Forever).await;
-        batch
-    });
-    sim.run_until(200);
-    assert!(served.try_recv().is_ok());
 }

@@ -1,5 +1,5 @@
-//! More requests than the masters can serve, slow servers, and fleets of clients.
+//! More requests than the masters can serve, distant servers, and fleets of clients.
 
 mod admission;
+mod distant_server;
 mod fleet;
-mod slow_server;

@@ -1,8 +1,8 @@
 //! How soon a waiter gets its turn (P3). This file has the helpers of these tests.
 
 mod backoff;
+mod busy_process;
 mod contention;
-mod hand_over;
 mod hung_queue;
 mod leftovers;
 mod order;
@@ -58,7 +58,7 @@ pub(crate) async fn connect(world: &World) -> Redlock {
 }
 
 /// Delays the connections of the newest client, in each direction.
-fn delay_newest(world: &World, delay: Duration) {
+pub(super) fn delay_newest(world: &World, delay: Duration) {
     for master in &world.masters {
         let connection = master.connections().pop().unwrap();
         world.network().spoil(connection, Flaw::delayed(delay));

@@ -1,15 +1,13 @@
-//! Waiters are served in the order of their arrival, also beside busy tasks, unless they are gone.
+//! Waiters are served in the order of their arrival, unless they are gone.
 
 use redquorum::{Redlock, Retry, Wait};
-use redquorum_test_support::kind::Kind::{self, OneOf, Plain, Shared};
+use redquorum_test_support::kind::Kind::{self, OneOf, Shared};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    ROUND_TRIP, Room, SETTLE, connect, delay_newest, five_masters, hold, longest, play, queue,
-    served_within, ten_turns,
+    ROUND_TRIP, Room, SETTLE, connect, five_masters, hold, longest, queue, served_within, ten_turns,
 };
-use crate::engine::clock::{ms, now};
-use crate::engine::harness::START;
+use crate::engine::clock::ms;
 use crate::engine::world::World;
 
 /// A job runs only once, and a minimum hold outlasts its release.
@@ -47,26 +45,6 @@ fn tasks_are_served_in_order_and_cancelled_ones_are_skipped() {
     Room::play(takes_turns, async |world, room| {
         assert_served_in_order(world, room, &vec![connect(world).await; 6]).await;
     });
-}
-
-#[test]
-fn the_request_after_a_cancelled_one_queues_behind_the_woken_process() {
-    for kind in [Plain, OneOf] {
-        play(1, async move |world| {
-            let held = hold(kind.call(&connect(world).await, "a")).await;
-            let hasty = kind.call(&connect(world).await, "a");
-            let patient = queue(kind.call(&connect(world).await, "a")).await;
-            let cancelled = queue(hasty.clone()).await;
-            // The lock is free while the attempt of the woken process is on its way.
-            delay_newest(world, ms(15));
-            held.release().await.unwrap();
-            cancelled.abort();
-            cancelled.await.unwrap_err();
-            let next = queue(hasty).await;
-            served_within(SETTLE, patient).await;
-            served_within(SETTLE, next).await;
-        });
-    }
 }
 
 /// Three waiters are still subscribed, but nobody polls their requests.
@@ -107,45 +85,4 @@ fn p3_short_pauses_do_not_overtake_a_waiter() {
         waits.iter().all(|wait| *wait <= ms(10) + 8 * ROUND_TRIP),
         "{waits:?}"
     );
-}
-
-async fn busy(redlock: Redlock, _task: usize) {
-    loop {
-        let _lock = redlock.lock("a").await.unwrap();
-        sleep(ms(1)).await;
-    }
-}
-
-/// A process hands a lock on within itself for 10 ms.
-#[test]
-fn p3_a_busy_process_lets_another_have_its_turn() {
-    for tasks in [1, 2, 64] {
-        let longest = longest(five_masters(2), tasks, ten_turns, busy, |_| {});
-        assert!(longest <= ms(10) + 6 * ROUND_TRIP, "{tasks}: {longest:?}");
-    }
-}
-
-#[test]
-fn p3_a_distant_process_has_its_turn_beside_a_busy_one() {
-    let delay = ms(5);
-    let distance = |world: &World| {
-        for master in 0..5 {
-            world.delay(0, master, delay);
-        }
-    };
-    let longest = longest(five_masters(2), 8, ten_turns, busy, distance);
-    assert!(longest <= 5 * (ROUND_TRIP + 2 * delay), "{longest:?}");
-}
-
-/// Another library joins no queue, and asks about every 50 ms.
-#[test]
-fn a_client_that_polls_has_its_turn_beside_a_busy_process() {
-    let poll = async |redlock: Redlock| loop {
-        sleep(ms(50)).await;
-        if redlock.lock("a").try_once().await.is_ok() {
-            break vec![now() - START];
-        }
-    };
-    let took = longest(five_masters(2), 8, poll, busy, |_| {});
-    assert!(took <= ms(1_000), "{took:?}");
 }

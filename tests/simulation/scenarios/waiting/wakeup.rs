@@ -1,17 +1,16 @@
-//! A waiter is served long before its next poll, which is a second after it has joined.
+//! A waiter is served long before its next poll, which is a second after it has joined. It makes no
+//! attempts until it is woken.
 
-use futures::FutureExt;
 use redquorum::{LockError, Retry};
 use redquorum_test_support::held::Held;
 use redquorum_test_support::kind::Kind::{Plain, Resume, Shared};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{
     ROUND_TRIP, Room, SETTLE, connect, delay_newest, hold, hold_plain, play, queue, queue_plain,
     run_everywhere, served_within,
 };
 use crate::engine::clock::{ms, now};
-use crate::engine::master::Master;
 use crate::engine::world::World;
 
 #[test]
@@ -99,31 +98,6 @@ fn p3_a_holder_that_came_between_wakes_the_first_waiter() {
         drop(between);
         served_within(2 * ROUND_TRIP, first).await;
         served_within(2 * ROUND_TRIP, last).await;
-    });
-}
-
-/// The first request has its grants, but is not polled again. The others wait behind it.
-#[test]
-fn p3_s17_tasks_that_give_up_delay_nobody_and_leave_nothing() {
-    play(3, async |world| {
-        let redlock = connect(world).await;
-        let mut requests = [(); 10].map(|()| redlock.lock("a").into_future());
-        for request in &mut requests {
-            assert!(request.now_or_never().is_none());
-        }
-        let last = queue(Plain.call(&redlock, "a")).await;
-        drop(requests);
-        let held = served_within(3 * ROUND_TRIP, last).await;
-
-        let there = connect(world).await;
-        for patience in (0..20).map(ms) {
-            timeout(patience, there.lock("a")).await.unwrap_err();
-            sleep(2 * ROUND_TRIP).await;
-            assert!(!world.masters.iter().any(Master::has_queue), "{patience:?}");
-        }
-        drop(held);
-        sleep(ROUND_TRIP).await;
-        assert!(world.masters.iter().all(|master| master.keys().is_empty()));
     });
 }
 

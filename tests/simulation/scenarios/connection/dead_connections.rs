@@ -1,17 +1,19 @@
-//! P2 after connections have died without a FIN or RST, as when a firewall forgets them.
+//! Connections that die without a FIN or RST, as when a firewall forgets them, are replaced in time.
 
 use futures::future::try_join_all;
 use redquorum::Wait;
 use redquorum_test_support::kind::Kind;
 use tokio::time::sleep;
 
-use super::{SETTLED, time_to_fail};
+use super::start_holder;
 use crate::engine::clock::ms;
 use crate::engine::harness::{
-    Simulation, connected, connections, forget, forget_connections, kinds, run_script,
+    Simulation, connected, connections, dials, forget, forget_connections, kinds, run_script,
+    spoil_connections, with_two_sets,
 };
 use crate::engine::network::{Flaw, Health};
 use crate::scenarios::connections_of;
+use crate::scenarios::outage::{SETTLED, time_to_fail};
 
 /// One client tries a lock once, just after its connections have died, except to the first `spared`
 /// masters.
@@ -104,24 +106,6 @@ fn p2_a_busy_connection_that_dies_right_after_a_stall_is_replaced_in_time() {
     forget(&sim, old);
     sim.run_until(SETTLED + 1_600);
     done.try_recv().unwrap().unwrap();
-}
-
-/// Master 2 grants the lock and then stalls, so only the first attempt can win.
-#[test]
-fn p2_an_attempt_keeps_waiting_for_a_slow_master_if_a_broken_one_stays_down() {
-    let mut sim = Simulation::of(3);
-    let mut held = sim.try_once_after(SETTLED + 10);
-    let world = sim.world.clone();
-    for (master, time) in [(0, 0), (1, 0), (2, 30)] {
-        sim.run_until(SETTLED + time);
-        world.set_health(master, Health::Stalled);
-    }
-    sim.run_until(SETTLED + 80);
-    world.kill(1);
-    sim.run_until(SETTLED + 300);
-    world.set_health(0, Health::Up);
-    sim.run_until(SETTLED + 310);
-    held.try_recv().unwrap().unwrap();
 }
 
 /// A refusal and a quarantine decide each attempt, but only the third master can rule out an outage.
@@ -224,4 +208,16 @@ fn a_connection_that_dies_as_a_stall_ends_is_replaced() {
             assert!(redlock.lock("a").try_once().await.unwrap().is_valid());
         });
     }
+}
+
+#[test]
+fn p5_the_trial_connection_replaces_a_dead_one() {
+    let mut sim = with_two_sets(1);
+    let mut lost = start_holder(&mut sim);
+    sim.run_until(1_000);
+    dials(&sim);
+    spoil_connections(&sim, Flaw::DEAF);
+    sim.run_until(11_000);
+    assert!(lost.try_recv().is_err());
+    assert_eq!(dials(&sim), 2);
 }

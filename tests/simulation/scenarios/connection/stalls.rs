@@ -1,21 +1,22 @@
-//! P5 for one client: a slow server gets no needless dial, and a working connection is kept.
+//! A server that stalls or replies late keeps its connections, and gets no needless dial (P2, P5).
 
-use std::time::Duration;
+use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use redquorum::{Redlock, Wait};
+use redquorum::Wait;
 use redquorum_test_support::kind::Kind;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::sleep;
 
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{
-    self, BEGIN, Simulation, dials, kinds, spoil_connections, stall, with_two_sets,
-    with_two_sets_and_timeout,
+    BEGIN, Simulation, connected, connections, cycle, dials, kinds, run_script, spoil_connections,
+    stall, with_two_sets, with_two_sets_and_timeout,
 };
 use crate::engine::network::{Flaw, Health};
+use crate::scenarios::outage::{ROUND_TRIP, SETTLED, stall_all};
 use crate::scenarios::run_until_true;
-use crate::workload::setting::Setting;
 
 /// Takes and releases every kind of lock again and again for 3 s. No call may fail.
 fn start_busy_client(sim: &mut Simulation) -> Receiver<Vec<()>> {
@@ -111,75 +112,68 @@ fn p5_a_handshake_outlasts_a_stall() {
     assert_eq!(dials(&sim), 2);
 }
 
-/// Requests so many free locks, one every `period` milliseconds. Returns how long each has taken.
-async fn time_requests(redlock: &Redlock, count: u64, period: u64) -> Vec<Duration> {
-    let request = async |number: u64| {
-        sleep(ms(period * number)).await;
-        let asked = now();
-        drop(redlock.lock(number.to_string()).await.unwrap());
-        now() - asked
-    };
-    join_all((0..count).map(request)).await
-}
-
-/// The waves must grow, although each takes over half of the timeout.
 #[test]
-fn p5_requests_to_a_distant_server_are_prompt_again_after_a_stall() {
-    for each_way in [150, 260, 400] {
-        let mut sim = with_two_sets(1);
-        let mut waits = sim.start(0, async |redlock| time_requests(redlock, 250, 100).await);
-        sim.run_until(0);
-        sim.world.delay(0, 0, ms(each_way));
-        stall(&mut sim, 3_000, 5_000);
-        sim.run_until(26_000);
-        assert!(waits.try_recv().unwrap().pop().unwrap() < ms(2 * each_way + 10));
-    }
-}
-
-#[test]
-fn p5_the_distance_of_a_server_does_not_count_as_load() {
-    let mut sim = Simulation::new(Setting {
-        latency: (ms(360), ms(420)),
-        ..harness::setting(1)
-    });
-    let mut waits = sim.start(0, async |redlock| {
-        sleep(ms(6_000) - now()).await;
-        time_requests(redlock, 900, 20).await
-    });
-    stall(&mut sim, 7_000, 9_000);
-    sim.run_until(40_000);
-    let last_waits = waits.try_recv().unwrap().split_off(750);
-    assert!(
-        last_waits.iter().all(|wait| *wait < ms(900)),
-        "{last_waits:?}"
-    );
-}
-
-/// An extension finds all masters late. The last is still stalled when the next lock is taken.
-#[test]
-fn a_late_master_is_skipped_only_after_the_master_timeout() {
-    for (timeout, stalled_for, grants) in [(None, 300, 2), (Some(500), 300, 3), (Some(500), 600, 2)]
-    {
-        let mut sim = Simulation::with_timeout(3, timeout);
-        let mut granted = sim.start(0, async move |redlock| {
-            let first = redlock.lock("a").await.unwrap();
-            sleep(ms(100)).await;
-            let (extended, ()) = tokio::join!(first.extend(ms(10_000)), sleep(ms(stalled_for)));
-            extended.unwrap();
-            let second = redlock.lock("b").await.unwrap();
-            sleep(ms(100)).await;
-            second.granted()
+fn p2_a_stall_of_all_masters_causes_no_error_and_costs_no_connection() {
+    run_script(async |world| {
+        let redlock = connected(world).await;
+        let before = connections(world);
+        let is_over = Cell::new(false);
+        let workers = join_all(kinds().map(async |kind| {
+            while !is_over.get() {
+                cycle(kind, &redlock).await;
+            }
+        }));
+        tokio::join!(workers, async {
+            for pause in [20, 23] {
+                sleep(ms(pause)).await;
+                stall_all(world).await;
+            }
+            is_over.set(true);
         });
-        for (time, masters, health) in [
-            (100, 0..3, Health::Stalled),
-            (200, 0..2, Health::Up),
-            (130 + stalled_for, 2..3, Health::Up),
-        ] {
-            sim.run_until(time);
-            masters.for_each(|master| sim.world.set_health(master, health));
-        }
-        sim.run_until(1_000);
-        let case = format!("{timeout:?}, stalled for {stalled_for} ms");
-        assert_eq!(granted.try_recv(), Ok(grants), "{case}");
+        sleep(ms(500)).await;
+        assert_eq!(connections(world), before);
+    });
+}
+
+/// The first stall is long enough for a new connection to be tried, which is a little quicker.
+#[test]
+fn a_connection_that_answers_between_two_stalls_is_kept() {
+    for gap in 1..=20 {
+        run_script(async move |world| {
+            let redlock = connected(world).await;
+            let before = connections(world);
+            for connection in &before {
+                world
+                    .network()
+                    .spoil(*connection, Flaw::delayed(2 * ROUND_TRIP));
+            }
+            world.set_health_of_all(Health::Stalled);
+            let (lock, ()) = tokio::join!(redlock.lock("a").try_once(), async {
+                sleep(ms(600)).await;
+                world.set_health_of_all(Health::Up);
+                sleep(ms(gap)).await;
+                stall_all(world).await;
+            });
+            lock.unwrap().release().await.unwrap();
+            sleep(ms(500)).await;
+            assert_eq!(connections(world), before, "{gap} ms between the stalls");
+        });
     }
+}
+
+/// A new connection would be no faster, so the old one stays, and so does its attempt.
+#[test]
+fn p2_a_stalled_master_keeps_its_connections() {
+    let mut sim = Simulation::of(1);
+    let mut held = sim.try_once_after(SETTLED + 10);
+    let connections = |sim: &Simulation| BTreeSet::from_iter(sim.world.masters[0].connections());
+    sim.run_until(SETTLED);
+    let before = connections(&sim);
+    sim.world.set_health(0, Health::Stalled);
+    sim.run_until(SETTLED + 800);
+    assert_eq!(connections(&sim).len(), before.len() + 1);
+    sim.world.set_health(0, Health::Up);
+    sim.run_until(SETTLED + 1_000);
+    held.try_recv().unwrap().unwrap();
+    assert!(connections(&sim).is_superset(&before));
 }

@@ -1,0 +1,105 @@
+//! S25: the commit of a job's marker is slow, lost or taken back.
+
+use redquorum::{HoldError, Outcome, Wait};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::{has_commit, job, request_job};
+use crate::engine::clock::{ms, now};
+use crate::engine::harness::{Simulation, forget, with_two_sets, with_two_sets_and_timeout};
+use crate::engine::network::{Flaw, Set};
+use crate::scenarios::{connections_of, run_until_true};
+
+/// A commit is taken back, and the removal is late on one master. A duplicate reads the marker
+/// there, and its copies arrive after that removal. S7 orders only the commands of one client.
+#[test]
+fn s25_a_copy_of_a_marker_may_arrive_after_its_source_is_removed() {
+    let mut sim = Simulation::of(3);
+    let world = sim.world.clone();
+    let marker = job(0, false).markers(0, now()).remove(0).name;
+    let is_committed = |master: usize| has_commit(&world.masters[master], &marker);
+    for (client, master) in [(0, 1), (0, 2), (1, 1), (1, 2)] {
+        sim.world.delay(client, master, ms(20));
+    }
+    let (cancel, cancelled) = oneshot::channel();
+    let shared = world.clone();
+    sim.start(0, async move |redlock| {
+        let request = request_job((&shared, redlock, 0), Wait::No);
+        tokio::select! {
+            biased;
+            _ = cancelled => {}
+            outcome = request => panic!("the request was not dropped: {outcome:?}"),
+        }
+    });
+    let shared = world.clone();
+    let mut duplicate = sim.start(1, async move |redlock| {
+        sleep(ms(3_000)).await;
+        request_job((&shared, redlock, 1), Wait::No).await.unwrap()
+    });
+    run_until_true(&mut sim, 0..200, |_| is_committed(0));
+    world.network().set_path(0, 0, Flaw::HELD);
+    cancel.send(()).unwrap();
+    let read_of_source = format!("1 {marker} 0 0");
+    run_until_true(&mut sim, 3_000..3_300, |sim| {
+        !sim.lines(&["c1 to m0", &read_of_source]).is_empty()
+    });
+    world.network().set_path(0, 0, Flaw::default());
+    run_until_true(&mut sim, 3_000..3_300, |_| !(0..3).any(is_committed));
+    sim.run_until(4_000);
+    assert!(matches!(duplicate.try_recv(), Ok(Outcome::AlreadyRan)));
+    assert_eq!([0, 1, 2].map(is_committed), [false, true, true]);
+    world.late_writes.borrow().check(&world).unwrap();
+}
+
+/// The library's connection repeats the commit long before the caller's connection is replaced.
+#[test]
+fn s25_a_commit_that_was_lost_with_a_connection_and_taken_back_makes_nobody_skip() {
+    let mut sim = with_two_sets(1);
+    let [_, mut outcome] = [(0, 0, 60), (1, 300, 5_000)].map(|(client, begin, limit)| {
+        let world = sim.world.clone();
+        sim.start(client, async move |redlock| {
+            sleep(ms(begin)).await;
+            let request = request_job((&world, redlock, client), Wait::Forever);
+            timeout(ms(limit), request).await
+        })
+    });
+    run_until_true(&mut sim, 0..60, |sim| {
+        !sim.lines(&["SET {jobs}:once:0:run"]).is_empty()
+    });
+    let mut callers = connections_of(&sim.world, &sim.world.masters[0], 0);
+    callers.retain(|id| sim.world.network().set_of(*id) == Set::Caller);
+    forget(&sim, callers);
+    sim.run_until(6_000);
+    let outcome = outcome.try_recv().unwrap();
+    assert!(matches!(outcome, Ok(Ok(Outcome::Ran(())))), "{outcome:?}");
+}
+
+/// The commit takes more than half of the lease. An extension over the other connection ends
+/// only after that half.
+#[test]
+fn s25_a_run_waits_for_its_commit_while_its_lock_is_extended() {
+    let mut sim = with_two_sets_and_timeout(ms(500));
+    let world = sim.world.clone();
+    let marker = move || world.masters[0].token("{job}:once:n:run");
+    let marker_at_start = marker.clone();
+    let mut outcome = sim.start(0, async move |redlock| {
+        let job = redlock.lock("job").ttl(ms(300)).once("n", ms(60_000));
+        let section = async |_| Ok::<_, HoldError>(marker_at_start().unwrap());
+        job.run(section).await.unwrap()
+    });
+    run_until_true(&mut sim, 0..20, |_| marker().is_some());
+    for connection in sim.world.masters[0].connections() {
+        let mut network = sim.world.network();
+        let delay = match network.set_of(connection) {
+            Set::Caller => ms(200),
+            Set::Library => ms(35),
+        };
+        network.spoil(connection, Flaw::delayed(delay));
+    }
+    sim.run_until(2_000);
+    let outcome = outcome.try_recv().unwrap();
+    assert!(
+        matches!(&outcome, Outcome::Ran(value) if value.ends_with("-kept")),
+        "{outcome:?}"
+    );
+}
