@@ -1,4 +1,4 @@
-//! Password files and certificates.
+//! Passwords, password files and certificates.
 
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
@@ -84,4 +84,22 @@ async fn a_private_ca_and_a_client_certificate_are_used() {
     host.run(&insecure).await.gave(0, "can pose as the server");
     let strict = host.run(&format!("{insecure} --strict")).await;
     strict.gave(78, "--accept-risk insecure)");
+}
+
+#[tokio::test]
+async fn a_wrong_password_is_named_as_the_fault() {
+    let fleet = Fleet::start_with(1, &["--requirepass", "right"]).await;
+    let host = Host::new(&[format!("redis://:hunter2@{}", fleet[0].addr())]);
+    for (command, status) in [
+        ("who a", 0),
+        ("who a --json", 0),
+        ("list", 69),
+        ("unlock a -y", 69),
+        ("status -v", 69),
+    ] {
+        host.run(&format!("redquorum {command}"))
+            .await
+            .gave(status, "WRONGPASS")
+            .without("hunter2");
+    }
 }

@@ -6,6 +6,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::setup_mistakes::helpers::row::{User, master, outcome, request};
 use crate::shell::Host;
+use crate::support::client;
 use crate::support::fleet::Fleet;
 use crate::support::resp;
 use crate::support::server::Server;
@@ -195,4 +196,35 @@ async fn a_hash_may_be_the_lock_of_redisson_or_the_data_of_an_application() {
     assert_eq!(request(&redlock, "job:lock").await, Ok(()));
     let ran = user.host.run("redquorum run job:lock -- true").await;
     ran.gave(0, "");
+}
+
+#[tokio::test]
+async fn other_keys_are_neither_listed_nor_removed() {
+    let (host, fleet) = Host::with_masters(1).await;
+    fleet[0].run("SETEX cart 600 private").await;
+    host.run("redquorum list").await.gave(0, "").without("cart");
+    host.run("redquorum unlock cart -y")
+        .await
+        .gave(65, "not a redquorum lock")
+        .without("private");
+    assert!(fleet[0].get("cart").await.is_some());
+}
+
+#[tokio::test]
+async fn a_lock_whose_name_is_that_of_a_setting_is_not_called_foreign() {
+    let server = Server::start().await;
+    let host = Host::new(&[server.url()]);
+    let holder = client::connect(server.builder()).await;
+    let _held = holder
+        .lock("rotate_key_prefix")
+        .auto_extend()
+        .await
+        .unwrap();
+    let ran = host
+        .run("redquorum run rotate_key_prefix -w 0s -- true")
+        .await;
+    ran.gave(75, "held by").without("another library");
+    let _waiter = host.start("redquorum run rotate_key_prefix -- true 2>err");
+    host.wait_for("err", "held by").await;
+    assert!(!host.read("err").contains("another library"));
 }

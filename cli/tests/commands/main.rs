@@ -15,6 +15,7 @@ mod health;
 mod helpers;
 mod launch;
 mod listing;
+mod minimum_hold;
 mod once;
 mod outage;
 mod quarantine;
@@ -23,6 +24,7 @@ mod released;
 mod setup_mistakes;
 #[cfg(target_os = "linux")]
 mod stderr_faults;
+mod stdout_faults;
 mod supervision;
 #[cfg(target_os = "linux")]
 mod system_limits;

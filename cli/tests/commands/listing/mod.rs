@@ -1,11 +1,10 @@
-//! `who`, `list`, `unlock`, and output in general.
+//! `who`, `list` and `unlock`.
 
 mod not_found;
-mod slow_scan;
+mod scan;
 
 use crate::shell::Host;
 use crate::support::client;
-use crate::support::fleet::Fleet;
 
 #[tokio::test]
 async fn all_kinds_are_shown_and_can_be_unlocked() {
@@ -86,36 +85,6 @@ async fn all_kinds_are_shown_and_can_be_unlocked() {
 }
 
 #[tokio::test]
-async fn other_keys_are_neither_listed_nor_removed() {
-    let (host, fleet) = Host::with_masters(1).await;
-    fleet[0].run("SETEX cart 600 private").await;
-    host.run("redquorum list").await.gave(0, "").without("cart");
-    host.run("redquorum unlock cart -y")
-        .await
-        .gave(65, "not a redquorum lock")
-        .without("private");
-    assert!(fleet[0].get("cart").await.is_some());
-}
-
-#[tokio::test]
-async fn a_wrong_password_is_named_as_the_fault() {
-    let fleet = Fleet::start_with(1, &["--requirepass", "right"]).await;
-    let host = Host::new(&[format!("redis://:hunter2@{}", fleet[0].addr())]);
-    for (command, status) in [
-        ("who a", 0),
-        ("who a --json", 0),
-        ("list", 69),
-        ("unlock a -y", 69),
-        ("status -v", 69),
-    ] {
-        host.run(&format!("redquorum {command}"))
-            .await
-            .gave(status, "WRONGPASS")
-            .without("hunter2");
-    }
-}
-
-#[tokio::test]
 async fn names_and_labels_are_escaped() {
     let (host, fleet) = Host::with_masters(1).await;
     let odd = "odd\x1b[2J\u{9b}\u{202e}\r\nline";
@@ -149,36 +118,6 @@ async fn names_and_labels_are_escaped() {
     );
 }
 
-const PRINTING: [&str; 4] = ["status", "who a", "list --json", "completions bash"];
-
-#[tokio::test]
-async fn a_closed_pipe_is_no_error() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    for command in PRINTING {
-        let (_, closed) = std::io::pipe().unwrap();
-        let status = host
-            .command(&format!("redquorum {command}"))
-            .stdout(closed)
-            .status()
-            .await;
-        assert_eq!(status.unwrap().code(), Some(0));
-    }
-}
-
-#[tokio::test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
-async fn a_full_disk_is_no_panic() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    for command in PRINTING {
-        host.run(&format!("redquorum {command} >/dev/full"))
-            .await
-            .gave(1, "can't write the output");
-    }
-    host.run("redquorum -v run a -- /no/program 2>/dev/full")
-        .await
-        .gave(127, "");
-}
-
 #[tokio::test]
 async fn leftovers_that_block_a_lock_are_shown_and_can_be_unlocked() {
     let (host, fleet) = Host::with_masters(3).await;
@@ -202,30 +141,6 @@ async fn leftovers_that_block_a_lock_are_shown_and_can_be_unlocked() {
     );
     host.run("redquorum unlock a -y").await.gave(0, "removed 2");
     host.run(run).await.gave(0, "");
-}
-
-#[tokio::test]
-async fn who_answers_during_a_quarantine_and_a_marker_is_called_one() {
-    let (host, fleet) = Host::with_disks(1).await;
-    host.run("redquorum run job --once a -- true")
-        .await
-        .gave(0, "");
-    host.run("redquorum who job")
-        .await
-        .gave(0, "marker of a run")
-        .without("min-hold");
-    host.run("redquorum list job --markers")
-        .await
-        .gave(0, " marker ")
-        .without("min-hold");
-    host.write(
-        "config.toml",
-        format!("masters = {:?}\nttl = '1h'", fleet.urls()),
-    );
-    host.run("redquorum who job")
-        .await
-        .gave(0, "found no holder")
-        .gave(0, "in quarantine");
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
-//! The markers of `--once` and `--once-per`: how they are listed, how half-written ones are
-//! reported, and the printed commands that remove them.
+//! The markers of `--once` and `--once-per`: how long they last, how they are listed, and the
+//! printed commands that remove them.
 
 use redis::cmd;
 
-use super::{in_each_mode, run};
+use super::run;
 use crate::shell::{Host, Ran};
 use crate::support::fleet::Fleet;
 use crate::support::inspect::ask;
@@ -99,27 +99,6 @@ async fn a_marker_is_shown_under_its_job_and_removed_only_by_its_own_name() {
 }
 
 #[tokio::test]
-async fn who_and_unlock_work_without_scan() {
-    let (host, fleet) = Host::with_masters(1).await;
-    fleet[0].run("ACL SETUSER default -scan").await;
-    host.run("redquorum run job --owner h1 --min-hold 5m -- true")
-        .await
-        .gave(0, "");
-    host.run("redquorum who job")
-        .await
-        .gave(0, "h1 has")
-        .gave(0, "+scan");
-    let who = host.run("redquorum who job --json").await.json();
-    assert!(
-        who["state"] == "held" && who["markers"].is_null() && who["markers_fault"].is_string(),
-        "{who}"
-    );
-    host.run("redquorum unlock job -y")
-        .await
-        .gave(0, "removed 1");
-}
-
-#[tokio::test]
 async fn named_markers_are_summarised_and_removed_one_at_a_time() {
     let (host, _fleet) = Host::with_masters(3).await;
     let run = async |command: &str| host.run(&format!("redquorum {command}")).await;
@@ -173,7 +152,7 @@ async fn unlock_warns_of_a_master_that_may_keep_the_marker() {
     }
 }
 
-const TOKEN: &str = "h1:0123456789ab0f8fad5bd9cb469fa16570867728950e";
+pub(super) const TOKEN: &str = "h1:0123456789ab0f8fad5bd9cb469fa16570867728950e";
 
 /// Stores committed markers. The `%d` in the name counts from 1.
 pub async fn store_markers(fleet: &Fleet, name: &str, count: usize) {
@@ -218,18 +197,6 @@ add --markers to show each marker
 }
 
 #[tokio::test]
-async fn a_half_written_marker_is_not_buried() {
-    let (host, fleet) = Host::with_masters(1).await;
-    store_markers(&fleet, "{job}:once:%d:run", 64).await;
-    let stuck = "{job}:once:stuck:run";
-    fleet[0].run(&format!("SETEX {stuck} 600 {TOKEN}")).await;
-    let who = host.run("redquorum who job").await.gave(0, stuck);
-    who.gave(0, "at least (blocks this run)");
-    let list = host.run("redquorum list").await.gave(0, "job  64\n");
-    list.gave(0, stuck).gave(0, "h1 (blocks this run)");
-}
-
-#[tokio::test]
 async fn a_lock_whose_name_resembles_a_marker_is_listed_as_a_lock() {
     let (host, _fleet) = Host::with_masters(1).await;
     for name in ["{a}:once:more", "a:once:b:run", "a}:once:b:run"] {
@@ -242,64 +209,38 @@ async fn a_lock_whose_name_resembles_a_marker_is_listed_as_a_lock() {
     assert!(lock["run"].is_null(), "{lock}");
 }
 
-/// The `unlock` line is for the name that the command computes, so this also checks that against
-/// the library's.
 #[tokio::test]
-async fn quiet_reports_a_half_written_marker_with_the_command_that_removes_it() {
-    let (host, fleet) = Host::with_masters(1).await;
-    in_each_mode(async |job, name| {
-        run(&host, &format!("{job} -- true")).await.gave(0, "");
-        let who = host.run(&format!("redquorum who {name} --json")).await;
-        let marker = &who.json()["markers"][0];
-        let committed = marker["holders"][0]["token"].as_str().unwrap();
-        let pending = committed.strip_suffix("-kept").unwrap();
-        let key = marker["lock"].as_str().unwrap();
-        fleet[0].run(&format!("SETEX {key} 600 {pending}")).await;
-
-        let waiter = host.start(&format!("redquorum run {job} -q -- true 2>{name}.err"));
-        let blocked = run(&host, &format!("{job} -q -w 1s -- true")).await;
-        let blocked = blocked.gave(75, "half-written");
-        let command = blocked.err.split_once("to remove that: ").unwrap().1;
-        host.wait_for(&format!("{name}.err"), command).await;
-        let unlock = host.run(&format!("{} -y", command.trim())).await;
-        unlock.gave(0, "removed 1");
-        assert_eq!(waiter.status().await, Some(0));
-    })
-    .await;
-}
-
-/// A waiter for the same run takes the job's lock again and again, only to be refused by the
-/// marker.
-#[tokio::test]
-async fn quiet_reports_a_half_written_marker_while_another_host_has_the_lock() {
-    let (host, fleet) = Host::with_masters(1).await;
-    let job = "a --once x --until-success";
-    run(&host, &format!("{job} -- true")).await.gave(0, "");
-    let who = host.run("redquorum who a --json").await.json();
-    let key = who["markers"][0]["lock"].as_str().unwrap();
-    let committed = who["markers"][0]["holders"][0]["token"].as_str().unwrap();
-    fleet[0].run(&format!("DEL {key}")).await;
-    let _holder = host.start(&format!("redquorum run {job} -- sh idle"));
-    host.pid("pid").await;
-    let pending = committed.strip_suffix("-kept").unwrap();
-    fleet[0].run(&format!("SETEX {key} 600 {pending}")).await;
-    let blocked = run(&host, &format!("{job} -q -w 0s -- true")).await;
-    blocked.gave(75, "half-written");
+async fn a_run_is_remembered_for_366_days_or_as_chosen() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    for (job, flags, seconds) in [("a", "", 366.0 * 86_400.0), ("b", "--remember 2h", 7200.0)] {
+        let ran = run(&host, &format!("{job} --once x {flags} -- true")).await;
+        ran.gave(0, "");
+        let who = host.run(&format!("redquorum who {job} --json")).await;
+        let left = who.json()["markers"][0]["holders"][0]["remaining_seconds"].as_f64();
+        assert!((left.unwrap() - seconds).abs() < 60.0, "{who:?}");
+    }
 }
 
 #[tokio::test]
-async fn the_first_notice_names_a_half_written_marker() {
-    let (host, fleet) = Host::with_masters(1).await;
-    run(&host, "job --once a --owner h1 -- true")
+async fn who_answers_during_a_quarantine_and_a_marker_is_called_one() {
+    let (host, fleet) = Host::with_disks(1).await;
+    host.run("redquorum run job --once a -- true")
         .await
         .gave(0, "");
-    let key = "{job}:once:a:run";
-    let committed: String = fleet[0].ask(&format!("GET {key}")).await;
-    let pending = committed.strip_suffix("-kept").unwrap();
-    fleet[0].run(&format!("SETEX {key} 600 {pending}")).await;
-    let _waiter = host.start("redquorum run job --once a -- true 2>err");
-    host.wait_for("err", "half-written").await;
-    let notices = host.read("err");
-    let is_true = |line: &str| line.contains("half-written") || line.contains("answer");
-    assert!(notices.lines().all(is_true), "{notices}");
+    host.run("redquorum who job")
+        .await
+        .gave(0, "marker of a run")
+        .without("min-hold");
+    host.run("redquorum list job --markers")
+        .await
+        .gave(0, " marker ")
+        .without("min-hold");
+    host.write(
+        "config.toml",
+        format!("masters = {:?}\nttl = '1h'", fleet.urls()),
+    );
+    host.run("redquorum who job")
+        .await
+        .gave(0, "found no holder")
+        .gave(0, "in quarantine");
 }

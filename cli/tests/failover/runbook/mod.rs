@@ -4,7 +4,7 @@ mod page;
 mod procedures;
 // It needs bash 5 and `timeout`, which macOS lacks.
 #[cfg(target_os = "linux")]
-mod script;
+mod switchover_script;
 
 use crate::support::program::Program;
 use crate::support::sentinels::Group;

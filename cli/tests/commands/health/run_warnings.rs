@@ -1,4 +1,4 @@
-//! What `status` and `run` say about masters that fail, or can give a lock two holders.
+//! What `run` says about masters that lack a feature, or can give a lock two holders.
 
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
@@ -86,26 +86,6 @@ async fn a_server_without_ids_runs_jobs_without_a_token_and_a_missing_command_en
         let run = format!("redquorum run a {flags} -- true");
         host.run(&run).await.gave(69, "+hincrby");
     }
-}
-
-#[tokio::test]
-async fn status_counts_how_many_more_failures_are_tolerated() {
-    let (host, mut fleet) = Host::with_masters(3).await;
-    let tolerance = async |status, text| {
-        host.run("redquorum status --json")
-            .await
-            .gave(status, text)
-            .json()["tolerance"]
-            .as_u64()
-    };
-    host.run("redquorum status")
-        .await
-        .gave(0, "3 of 3 masters vote");
-    assert_eq!(tolerance(0, "warnings").await, Some(1));
-    fleet[0].kill();
-    assert_eq!(tolerance(0, "refused").await, Some(0));
-    fleet[1].run("CONFIG SET maxmemory 1").await;
-    assert_eq!(tolerance(69, "OOM").await, None);
 }
 
 #[tokio::test]

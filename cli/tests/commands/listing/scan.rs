@@ -1,4 +1,5 @@
-//! `who` and `unlock` while the search for markers takes long, as it does beside many keys.
+//! `who` and `unlock` when the search for markers is not allowed, or takes long, as it does beside
+//! many keys.
 
 use crate::once::markers::store_markers;
 use crate::shell::Host;
@@ -45,4 +46,25 @@ async fn json_lacks_a_holder_that_left_during_the_search() {
     let who = who.json();
     assert_eq!(who["state"], "free", "{who}");
     assert_eq!(who["markers"][0]["run"], "1", "{who}");
+}
+
+#[tokio::test]
+async fn who_and_unlock_work_without_scan() {
+    let (host, fleet) = Host::with_masters(1).await;
+    fleet[0].run("ACL SETUSER default -scan").await;
+    host.run("redquorum run job --owner h1 --min-hold 5m -- true")
+        .await
+        .gave(0, "");
+    host.run("redquorum who job")
+        .await
+        .gave(0, "h1 has")
+        .gave(0, "+scan");
+    let who = host.run("redquorum who job --json").await.json();
+    assert!(
+        who["state"] == "held" && who["markers"].is_null() && who["markers_fault"].is_string(),
+        "{who}"
+    );
+    host.run("redquorum unlock job -y")
+        .await
+        .gave(0, "removed 1");
 }
