@@ -1,35 +1,30 @@
-//! The verdict of a round that acquires a lock, and of its tie-break.
+//! The verdict of a round that acquires a lock.
 
 use std::time::Duration;
 
 use proptest::prelude::*;
-use redquorum::core::{
-    AcquireRound, AcquireVerdict, Moment, Quorum, Refusal, Tally, TieReply, Vote,
-    Vote::{Absent, No, Yes},
-};
+use redquorum::core::Vote::{Absent, No, Yes};
+use redquorum::core::{AcquireRound, AcquireVerdict, Moment, Quorum, Refusal, Tally, Vote};
 
-use crate::{
-    Ask, asks, at_millis, nanos, nanos_at, quorums,
-    round::{self, Count, Reply, Round, with_replies},
-    three_of_five,
-};
+use crate::round::{self, Count, Reply, Round, with_replies};
+use crate::{Ask, asks, at_millis, nanos, nanos_at, quorums, three_of_five};
 
 /// A round, and the numbers that it was made of.
 #[derive(Clone, Debug)]
-struct Acquire {
-    ask: Ask,
-    started: Moment,
-    round: AcquireRound,
+pub(super) struct Acquire {
+    pub(super) ask: Ask,
+    pub(super) started: Moment,
+    pub(super) round: AcquireRound,
 }
 
 #[derive(PartialEq, Eq, Debug)]
-enum Outcome {
+pub(super) enum Outcome {
     Won,
     NotWinnable,
 }
 
 impl Acquire {
-    fn new(quorum: Quorum, ask: Ask, started: Moment) -> Self {
+    pub(super) fn new(quorum: Quorum, ask: Ask, started: Moment) -> Self {
         let round = AcquireRound::new(quorum, ask.terms(), started);
         Self {
             ask,
@@ -39,12 +34,12 @@ impl Acquire {
     }
 
     /// TTL - drift - elapsed.
-    fn validity(&self, now: Moment) -> i128 {
+    pub(super) fn validity(&self, now: Moment) -> i128 {
         let elapsed = nanos_at(now) - nanos_at(self.started);
         nanos(self.ask.ttl) - nanos(self.ask.drift) - elapsed
     }
 
-    fn is_too_late(&self, now: Moment) -> bool {
+    pub(super) fn is_too_late(&self, now: Moment) -> bool {
         self.validity(now) <= nanos(self.ask.min_validity)
     }
 }
@@ -100,12 +95,12 @@ fn rounds() -> impl Strategy<Value = Acquire> {
 
 /// A round that was refused, and what it hears when it asks again: not before it was refused.
 #[derive(Clone, Debug)]
-struct Refused {
-    round: Acquire,
-    replies: Vec<Reply>,
+pub(super) struct Refused {
+    pub(super) round: Acquire,
+    pub(super) replies: Vec<Reply>,
 }
 
-fn refused_rounds() -> impl Strategy<Value = Refused> {
+pub(super) fn refused_rounds() -> impl Strategy<Value = Refused> {
     let refused = with_replies(rounds()).prop_filter_map("not refused", |(mut round, replies)| {
         for &Reply { master, vote, now } in &replies {
             round.vote(master, vote, now);
@@ -127,7 +122,7 @@ fn refused_rounds() -> impl Strategy<Value = Refused> {
 
 /// Five masters, of which three decide; a TTL of 100 ms, of which 10 ms are
 /// drift; begun at 0 ms.
-fn example() -> AcquireRound {
+pub(super) fn example() -> AcquireRound {
     Acquire::new(three_of_five(), Ask::millis(100, 10, 0), at_millis(0)).round
 }
 
@@ -227,84 +222,6 @@ fn a_second_vote_is_ignored_but_its_time_counts() {
     assert_eq!(round.vote(0, Yes, at_millis(90)), lost);
 }
 
-/// Two masters of five have granted it, and three have refused, at 2 ms.
-fn asked_again() -> AcquireRound {
-    let mut round = example();
-    for (master, vote) in [Yes, Yes, No, No, No].into_iter().enumerate() {
-        round.vote(master, vote, at_millis(2));
-    }
-    assert_eq!(round.verdict(), AcquireVerdict::Lost(Refusal::Taken));
-    reopened(round, at_millis(2))
-}
-
-/// Breaks a tie as the library does: the replies of masters that are not asked again are counted
-/// once more.
-fn reopened(mut round: AcquireRound, now: Moment) -> AcquireRound {
-    let tally = *round.tally();
-    let reply = |master| match master {
-        _ if tally.yes().contains(master) => TieReply::Voted(Yes),
-        _ if tally.no().contains(master) => TieReply::Voted(No),
-        _ if tally.absent().contains(master) => TieReply::Voted(Absent),
-        _ => TieReply::Awaited,
-    };
-    let asked = round.reopen(reply);
-    for master in 0..tally.quorum().masters() {
-        if let TieReply::Voted(vote) = reply(master)
-            && !asked.contains(master)
-        {
-            round.vote(master, vote, now);
-        }
-    }
-    round
-}
-
-#[test]
-fn only_a_round_that_was_refused_as_taken_may_be_tied() {
-    for (vote, expected) in [(Yes, false), (No, true), (Absent, false)] {
-        let mut round = example();
-        for master in 0..3 {
-            assert!(!round.may_be_tied());
-            round.vote(master, vote, at_millis(2));
-        }
-        assert_eq!(round.may_be_tied(), expected, "{vote:?}");
-    }
-}
-
-#[test]
-fn s07_a_tie_break_asks_only_masters_that_cannot_have_set_the_key() {
-    use TieReply::{Awaited, Skipped, Voted};
-    let replies = [Voted(Yes), Voted(No), Voted(Absent), Skipped, Awaited];
-    let asked = example().reopen(|master| replies[master]);
-    assert_eq!(asked.iter().collect::<Vec<_>>(), [1, 3]);
-}
-
-#[test]
-fn s02_the_third_grant_wins_when_asked_again_with_a_lease_from_the_first_start() {
-    let mut round = asked_again();
-    assert_eq!(round.verdict(), AcquireVerdict::Pending);
-    let AcquireVerdict::Won(lease) = round.vote(4, Yes, at_millis(30)) else {
-        panic!("{:?}", round.verdict());
-    };
-    assert_eq!(lease.deadline(), at_millis(90));
-}
-
-#[test]
-fn s02_the_third_grant_is_too_late_when_the_first_start_is_too_long_ago() {
-    let mut round = asked_again();
-    let lost = AcquireVerdict::Lost(Refusal::TooLate);
-    assert_eq!(round.vote(4, Yes, at_millis(90)), lost);
-}
-
-#[test]
-fn masters_may_refuse_again() {
-    let mut round = asked_again();
-    round.vote(2, No, at_millis(3));
-    round.vote(3, No, at_millis(3));
-    assert_eq!(round.verdict(), AcquireVerdict::Pending);
-    let lost = AcquireVerdict::Lost(Refusal::Taken);
-    assert_eq!(round.vote(4, No, at_millis(3)), lost);
-}
-
 #[test]
 #[should_panic(expected = "there is no master 5")]
 fn a_sixth_master_of_five_is_a_defect_of_the_caller() {
@@ -332,60 +249,6 @@ proptest! {
                 let deadline = nanos_at(round.started) + nanos(round.ask.length());
                 prop_assert_eq!(nanos_at(lease.deadline()), deadline);
                 break;
-            }
-        }
-    }
-
-    #[test]
-    #[allow(deprecated)]
-    fn the_deprecated_again_forgets_the_refusals_alone(Refused { round, .. } in refused_rounds()) {
-        let before = round.tally();
-        let after = *round.round.again().tally();
-        prop_assert_eq!((after.yes(), after.absent()), (before.yes(), before.absent()));
-        prop_assert!(after.no().is_empty() && !before.no().is_empty());
-        prop_assert_eq!(round.round.again().verdict(), AcquireVerdict::Pending);
-    }
-
-    #[test]
-    #[allow(deprecated)]
-    fn the_deprecated_again_goes_on_as_if_nobody_had_refused(
-        Refused { round, replies } in refused_rounds()
-    ) {
-        let mut other = Acquire::new(round.tally().quorum(), round.ask, round.started);
-        let tally = round.tally();
-        let started = round.started;
-        for master in 0..tally.quorum().masters() {
-            if tally.yes().contains(master) {
-                other.vote(master, Yes, started);
-            } else if tally.absent().contains(master) {
-                other.vote(master, Absent, started);
-            }
-        }
-        let mut again = round.round.again();
-        for Reply { master, vote, now } in replies {
-            let verdict = again.vote(master, vote, now);
-            let others = other.vote(master, vote, now);
-            prop_assert_eq!(Acquire::said(verdict), Acquire::said(others));
-            prop_assert_eq!(*again.tally(), other.tally());
-        }
-    }
-
-    #[test]
-    fn s02_asked_again_it_wins_what_is_left_since_the_first_start(
-        Refused { round, replies } in refused_rounds()
-    ) {
-        let mut again = reopened(round.round, round.started);
-        for Reply { master, vote, now } in replies {
-            let verdict = again.vote(master, vote, now);
-            let has_quorum = again.tally().yes().len() >= again.tally().quorum().needed();
-            match verdict {
-                AcquireVerdict::Won(lease) => {
-                    prop_assert!(has_quorum && !round.is_too_late(now));
-                    prop_assert_eq!(nanos(lease.validity(now)), round.validity(now));
-                    break;
-                }
-                AcquireVerdict::Lost(_) => break,
-                AcquireVerdict::Pending => prop_assert!(!has_quorum && !round.is_too_late(now)),
             }
         }
     }

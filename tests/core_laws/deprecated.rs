@@ -1,12 +1,16 @@
-//! Released items that the library no longer uses. `server_age.rs` has `Tenure`.
+//! Released items that the library no longer uses. `server_identity.rs` has `Tenure`.
 #![allow(deprecated)]
 
 use std::time::Duration;
 
-use redquorum::core::{Age, Evidence, Quarantine, Spread};
+use proptest::prelude::*;
+use redquorum::core::Vote::{Absent, Yes};
+use redquorum::core::{AcquireVerdict, Age, Evidence, Quarantine, Spread};
 
+use crate::acquire::{Acquire, Refused, refused_rounds};
 use crate::at_millis;
-use crate::extension_record::{ms, ttl};
+use crate::helpers::{ms, ttl};
+use crate::round::{Reply, Round};
 
 /// The share of all random numbers for which it asks, in thousandths.
 fn chance(spread: Spread, missed: u32) -> usize {
@@ -53,4 +57,42 @@ fn a_taken_slot_adds_two_steps_and_each_idle_one_takes_one_after_a_decay() {
     assert_eq!(spread.level(), 123 - 64);
     spread.idle(u32::MAX);
     assert_eq!(spread, Spread::default());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(512))]
+
+    #[test]
+    #[allow(deprecated)]
+    fn the_deprecated_again_forgets_the_refusals_alone(Refused { round, .. } in refused_rounds()) {
+        let before = round.tally();
+        let after = *round.round.again().tally();
+        prop_assert_eq!((after.yes(), after.absent()), (before.yes(), before.absent()));
+        prop_assert!(after.no().is_empty() && !before.no().is_empty());
+        prop_assert_eq!(round.round.again().verdict(), AcquireVerdict::Pending);
+    }
+
+    #[test]
+    #[allow(deprecated)]
+    fn the_deprecated_again_goes_on_as_if_nobody_had_refused(
+        Refused { round, replies } in refused_rounds()
+    ) {
+        let mut other = Acquire::new(round.tally().quorum(), round.ask, round.started);
+        let tally = round.tally();
+        let started = round.started;
+        for master in 0..tally.quorum().masters() {
+            if tally.yes().contains(master) {
+                other.vote(master, Yes, started);
+            } else if tally.absent().contains(master) {
+                other.vote(master, Absent, started);
+            }
+        }
+        let mut again = round.round.again();
+        for Reply { master, vote, now } in replies {
+            let verdict = again.vote(master, vote, now);
+            let others = other.vote(master, vote, now);
+            prop_assert_eq!(Acquire::said(verdict), Acquire::said(others));
+            prop_assert_eq!(*again.tally(), other.tally());
+        }
+    }
 }

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use redquorum::core::{
-    Age, Grant, History, Identity, Lease, LimitedPause, Overlaps, Quarantine, Sighting, Takeover,
-    Term, Ttl,
+    Age, Grant, History, Identity, Lease, Overlaps, Quarantine, Sighting, Takeover, Term, Ttl,
 };
 
 use crate::at_millis;
-use crate::extension_record::{ms, ttl};
+use crate::helpers::ms;
 
-const QUARANTINE: Quarantine = Quarantine::of(Duration::ZERO);
+pub(super) const QUARANTINE: Quarantine = Quarantine::of(Duration::ZERO);
 
 /// Finds a primary that says it has just come up.
 pub(super) fn enter(
@@ -94,26 +93,6 @@ fn a_history_is_empty_until_a_server_is_found() {
     assert!(history.is_empty());
     enter(history, "a", false, Overlaps::default(), 0);
     assert!(!history.is_empty());
-}
-
-#[test]
-fn s13_with_a_limit_a_server_votes_once_it_is_that_old_and_its_pause_is_over() {
-    let now = at_millis(100);
-    let term = Term::new(Age::since(at_millis(0)), ms(500), now);
-    let running = LimitedPause::Running(Age::since(at_millis(50)));
-    for (limit, pause, expected) in [
-        (None, LimitedPause::Over, 1_400),
-        (Some(300), LimitedPause::Over, 200),
-        (Some(100), LimitedPause::Over, 0),
-        (Some(300), running, 250),
-        (Some(300), LimitedPause::NotBegun, 300),
-        (Some(300), LimitedPause::Forbidden, 1_400),
-        (Some(9_000), LimitedPause::NotBegun, 1_400),
-    ] {
-        let quarantine = QUARANTINE.with_max_pause(limit.map(ms));
-        let left = term.with_pause(pause).votes_in(quarantine, ttl(1_000), now);
-        assert_eq!(left, ms(expected), "{limit:?}, {pause:?}");
-    }
 }
 
 #[test]

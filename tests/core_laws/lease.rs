@@ -1,13 +1,13 @@
-//! Which TTLs are accepted, the validity of a lease, and the arithmetic of moments (S2, S15).
+//! The validity of a lease (S2).
 
 use std::time::Duration;
 
 use proptest::prelude::*;
-use redquorum::core::{Drift, InvalidTerms, InvalidTtl, Lease, Moment, Terms, Ttl};
+use redquorum::core::{Drift, Lease, Moment, Terms, Ttl};
 
 use crate::{Ask, any_duration, any_moment, asks, at_millis, nanos, nanos_at};
 
-fn drifts() -> impl Strategy<Value = Drift> {
+pub(super) fn drifts() -> impl Strategy<Value = Drift> {
     let floor = prop_oneof![
         3 => (0..5_000_000u64).prop_map(Duration::from_nanos),
         1 => any_duration(),
@@ -37,11 +37,6 @@ fn ten_seconds_are_worth_9_898_milliseconds() {
 }
 
 #[test]
-fn a_moment_is_printed_as_its_distance_from_the_origin() {
-    assert_eq!(format!("{:?}", at_millis(1_500)), "Moment(1.5s)");
-}
-
-#[test]
 fn a_round_has_the_ttl_less_the_drift_and_the_smallest_validity_to_win() {
     let window = Ask::millis(1_000, 12, 300).terms().window();
     assert_eq!(window, Duration::from_millis(688));
@@ -63,30 +58,6 @@ fn s02_the_smallest_validity_must_be_exceeded() {
     let just_before = Moment::from_origin(Duration::from_millis(60) - Duration::from_nanos(1));
     assert!(terms.lease_if_valid(started, just_before).is_some());
     assert_eq!(terms.lease_if_valid(started, last), None);
-}
-
-#[test]
-fn s15_a_ttl_that_is_not_above_its_drift_is_refused() {
-    let drift = Drift::new(0.01, Duration::from_millis(2)).unwrap();
-    let terms = |millis| {
-        let ttl = Ttl::new(Duration::from_millis(millis)).unwrap();
-        Terms::new(ttl, drift, Duration::ZERO)
-    };
-    assert_eq!(
-        terms(2).unwrap_err().to_string(),
-        "a TTL of 2ms leaves no usable validity: the drift is 2.02ms and the validity must be \
-         more than 0ns; ask for a longer TTL"
-    );
-    assert!(terms(3).is_ok());
-}
-
-#[test]
-fn s15_a_ttl_that_leaves_no_more_than_the_smallest_validity_is_refused() {
-    let ttl = Ttl::new(Duration::from_millis(100)).unwrap();
-    let drift = Drift::new(0.0, Duration::from_millis(10)).unwrap();
-    let left = Duration::from_millis(90);
-    assert!(Terms::new(ttl, drift, left).is_err());
-    assert!(Terms::new(ttl, drift, left - Duration::from_nanos(1)).is_ok());
 }
 
 proptest! {
@@ -131,27 +102,6 @@ proptest! {
     }
 
     #[test]
-    fn s15_terms_are_refused_exactly_when_nothing_usable_is_left(
-        asked in any_duration(), drift in drifts(), min_validity in any_duration(),
-    ) {
-        let Ok(ttl) = Ttl::new(asked) else { return Ok(()) };
-        let allowance = drift.of(ttl);
-        let left = nanos(ttl.as_duration()) - nanos(allowance);
-        match Terms::new(ttl, drift, min_validity) {
-            Ok(terms) => {
-                prop_assert!(left > nanos(min_validity));
-                prop_assert_eq!(nanos(terms.window()), left - nanos(min_validity));
-                prop_assert_eq!(terms.ttl(), ttl);
-            }
-            Err(refusal) => {
-                prop_assert!(left <= nanos(min_validity));
-                let said = InvalidTerms { ttl: ttl.as_duration(), drift: allowance, min_validity };
-                prop_assert_eq!(refusal, said);
-            }
-        }
-    }
-
-    #[test]
     fn no_moment_overflows_and_no_lease_is_longer_for_it(
         asked in any_duration(), drift in drifts(), min_validity in any_duration(),
         started in any_moment(), now in any_moment(),
@@ -166,64 +116,6 @@ proptest! {
         if let Some(won) = terms.lease_if_valid(started, now) {
             prop_assert_eq!(won, lease);
             prop_assert!(lease.validity(now) > min_validity);
-        }
-    }
-
-    #[test]
-    fn moments_add_and_subtract_up_to_the_ends(
-        a in any_moment(), b in any_moment(), delay in any_duration(),
-    ) {
-        prop_assert_eq!(nanos(a.since(b)), (nanos_at(a) - nanos_at(b)).max(0));
-        let sum = nanos_at(a) + nanos(delay);
-        prop_assert_eq!(nanos_at(a.after(delay)), sum.min(nanos(Duration::MAX)));
-    }
-}
-
-#[test]
-fn s15_a_ttl_below_a_millisecond_is_refused() {
-    for asked in [Duration::ZERO, Duration::from_nanos(999_999)] {
-        assert_eq!(Ttl::new(asked), Err(InvalidTtl::TooShort { asked }));
-    }
-    assert_eq!(Ttl::new(Duration::from_millis(1)).unwrap().as_millis(), 1);
-}
-
-#[test]
-fn s15_a_ttl_beyond_the_range_of_redis_is_refused() {
-    let last = Ttl::MAX.as_duration() + Duration::from_nanos(999_999);
-    assert_eq!(Ttl::new(last), Ok(Ttl::MAX));
-    for asked in [last + Duration::from_nanos(1), Duration::MAX] {
-        assert_eq!(Ttl::new(asked), Err(InvalidTtl::TooLong { asked }));
-    }
-}
-
-#[test]
-fn the_longest_ttl_can_be_added_to_a_clock_of_63_bits() {
-    let clock_in_the_year_3000 = 32_503_680_000_000i64;
-    let ttl = i64::try_from(Ttl::MAX.as_millis()).unwrap();
-    assert!(clock_in_the_year_3000.checked_add(ttl).is_some());
-}
-
-#[test]
-fn a_refusal_says_what_to_ask_for() {
-    let refusal = Ttl::new(Duration::from_micros(500)).unwrap_err();
-    assert_eq!(
-        refusal.to_string(),
-        "a TTL of 500µs has no whole millisecond; ask for at least 1 ms"
-    );
-}
-
-proptest! {
-    #[test]
-    fn s02_a_ttl_is_what_is_sent_whole_milliseconds(asked in any_duration()) {
-        let millis = asked.as_nanos() / 1_000_000;
-        match Ttl::new(asked) {
-            Ok(ttl) => {
-                prop_assert_eq!(u128::from(ttl.as_millis()), millis);
-                prop_assert_eq!(ttl.as_duration().as_nanos(), millis * 1_000_000);
-                prop_assert!(ttl.as_duration() <= asked);
-            }
-            Err(InvalidTtl::TooShort { .. }) => prop_assert!(millis < 1),
-            Err(_) => prop_assert!(millis > u128::from(Ttl::MAX.as_millis())),
         }
     }
 }

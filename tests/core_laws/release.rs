@@ -2,12 +2,10 @@
 
 use proptest::prelude::*;
 use redquorum::core::Vote::{self, Absent, No, Yes};
-use redquorum::core::record::{
-    LockRecord, MastersView, PendingRelease, ReleaseOutcome, TakeStatus, Via,
-};
+use redquorum::core::record::{LockRecord, MastersView, ReleaseOutcome, TakeStatus, Via};
 use redquorum::core::{Grant, Moment, Quorum, Refusal, ReleaseRound, ReleaseVerdict, Tally};
 
-use crate::extension_record::{Servers, granted, held, ms, set, terms, ttl, until};
+use crate::helpers::{Servers, granted, held, ms, set, terms, ttl, until};
 use crate::round::{self, Count, Round, with_replies};
 use crate::{at_millis, quorums, three_of_five};
 
@@ -179,14 +177,6 @@ fn s20_the_release_that_follows_a_reclaim_keeps_the_minimum_hold_and_is_retried(
     second.record_replies(set(&[]), set(&[2]));
     let retries = second.retries();
     assert_eq!((retries.own, retries.background), (set(&[]), set(&[1])));
-}
-
-#[test]
-fn s07_the_release_of_a_ticket_follows_its_swap() {
-    let mut release = PendingRelease::of_value(set(&[0, 1, 2]), ttl(1_000));
-    release.record_replies(set(&[0]), set(&[1]));
-    let retries = release.retries();
-    assert_eq!((retries.own, retries.background), (set(&[2]), set(&[2])));
 }
 
 #[test]

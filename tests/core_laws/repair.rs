@@ -1,26 +1,28 @@
-//! The repair rule: what an extension sends to a master, and what the reply counts for. Each law is
-//! checked for all small times.
+//! The repair rule (S9): what an extension sends to a master, what the reply counts for, and when
+//! masters are repaired. Each law of a single grant is checked for all small times.
 
 use std::time::Duration;
 
-use redquorum::core::{Age, ExtendReply, ExtendStep, Grant, Lease, Takeover, Vote};
+use redquorum::core::record::{MastersView, REPAIR_PAUSE, TakeStatus};
+use redquorum::core::{Age, ExtendReply, ExtendStep, ExtendVerdict, Grant, Lease, Takeover, Vote};
 
-use super::at_millis;
+use crate::at_millis;
+use crate::helpers::{Servers, extend, granted, held, ms, reply, set, until};
 
 /// In milliseconds. The reply arrives `now`.
 #[derive(Clone, Copy, Debug)]
-struct Case {
-    granted: u64,
-    ends: u64,
+pub(super) struct Case {
+    pub(super) granted: u64,
+    pub(super) ends: u64,
     /// Its time and overlap.
-    takeover: Option<(u64, u64)>,
-    asked: u64,
-    now: u64,
+    pub(super) takeover: Option<(u64, u64)>,
+    pub(super) asked: u64,
+    pub(super) now: u64,
 }
 
 const TTL: u64 = 2;
 
-fn cases() -> Vec<Case> {
+pub(super) fn cases() -> Vec<Case> {
     let mut cases = Vec::new();
     let pairs =
         |first: u64, second: u64| (0..=first).flat_map(move |a| (0..=second).map(move |b| (a, b)));
@@ -46,7 +48,7 @@ fn grant(arrived: u64, ends: u64) -> Grant {
 }
 
 impl Case {
-    fn grant(self) -> Grant {
+    pub(super) fn grant(self) -> Grant {
         grant(self.granted, self.ends)
     }
 
@@ -60,12 +62,12 @@ impl Case {
         })
     }
 
-    fn server_changed(self) -> bool {
+    pub(super) fn server_changed(self) -> bool {
         self.takeover.is_some_and(|(at, _)| self.granted <= at)
     }
 
     /// The vote, and the grant after it.
-    fn count(self, reply: ExtendReply) -> (Vote, Grant) {
+    pub(super) fn count(self, reply: ExtendReply) -> (Vote, Grant) {
         let mut grant = self.grant();
         let lease = Lease::until(at_millis(self.asked + TTL));
         let asked = at_millis(self.asked);
@@ -100,40 +102,6 @@ fn s09_a_yes_is_a_grant_that_keeps_a_later_end_only_on_the_same_server() {
 }
 
 #[test]
-fn s20_a_yes_in_quarantine_counts_only_within_a_grant_that_outlasts_the_overlap() {
-    for case in cases() {
-        let expected = match case.takeover {
-            Some((at, overlap)) if case.now.max(at + overlap) < case.ends => {
-                case.count(ExtendReply::Extended)
-            }
-            _ => (Vote::Absent, case.grant()),
-        };
-        assert_eq!(
-            case.count(ExtendReply::ExtendedInQuarantine),
-            expected,
-            "{case:?}"
-        );
-    }
-}
-
-#[test]
-fn s20_a_missing_key_is_a_no_unless_it_may_be_reclaimed_or_was_granted_since() {
-    for case in cases() {
-        let may_reclaim = case.server_changed() && case.now < case.ends;
-        let vote = if may_reclaim || case.asked < case.granted {
-            Vote::Absent
-        } else {
-            Vote::No
-        };
-        assert_eq!(
-            case.count(ExtendReply::Missing),
-            (vote, case.grant()),
-            "{case:?}"
-        );
-    }
-}
-
-#[test]
 fn s09_an_occupied_key_is_always_a_no() {
     for case in cases() {
         assert_eq!(
@@ -156,4 +124,100 @@ fn s09_a_grant_is_forgotten_unless_it_arrived_after_the_round_began() {
         };
         assert_eq!(grant, expected, "{case:?}");
     }
+}
+
+#[test]
+fn s09_the_key_is_set_first_where_no_grant_stands() {
+    let healthy = Servers::healthy();
+    for away in [
+        TakeStatus::Unanswered,
+        TakeStatus::Broken,
+        TakeStatus::Missed,
+        TakeStatus::Declined,
+    ] {
+        let mut record = held([granted(0), away, granted(0)]);
+        assert_eq!(extend(&mut record, &healthy, 200).set_first, set(&[1]));
+        let restarted = Servers::replaced(&[2], 0);
+        assert_eq!(extend(&mut record, &restarted, 200).set_first, set(&[1, 2]));
+        record.record_take(1, granted(0));
+        assert_eq!(extend(&mut record, &healthy, 200).set_first, set(&[]));
+    }
+}
+
+#[test]
+fn s09_only_a_yes_prolongs_a_grant() {
+    let mut record = held([granted(0); 3]);
+    let servers = Servers::healthy();
+    let mut extension = extend(&mut record, &servers, 500);
+    let mut round = extension.round(servers.quorum());
+    for master in [0, 2] {
+        let yes = reply(ExtendReply::Extended, 501);
+        let vote = record.count(&servers, &mut extension, master, yes);
+        round.vote(master, vote, at_millis(501));
+    }
+    assert_eq!(round.verdict(), ExtendVerdict::Renewed(until(1_500)));
+    // The reply to the request is read again and again.
+    record.record_take(0, granted(0));
+    let lacking = [999, 1_000, 1_500].map(|now| record.without_grant(&servers, at_millis(now)));
+    assert_eq!(lacking, [set(&[]), set(&[1]), set(&[0, 1, 2])]);
+}
+
+#[test]
+fn s09_a_deleted_key_returns_only_after_a_quorum_has_confirmed_the_lock() {
+    let mut record = held([granted(0), granted(0), TakeStatus::Unanswered]);
+    let servers = Servers::healthy();
+    let mut extension = extend(&mut record, &servers, 500);
+    for master in [1, 2] {
+        let no = reply(ExtendReply::Missing, 501);
+        assert_eq!(record.count(&servers, &mut extension, master, no), Vote::No);
+    }
+    assert_eq!(extend(&mut record, &servers, 502).set_first, set(&[2]));
+    let denied = [(); 2].map(|()| record.drop_denied_grants(&servers, &mut extension));
+    assert_eq!(denied, [set(&[1, 2]), set(&[])]);
+    assert_eq!(extend(&mut record, &servers, 503).set_first, set(&[1, 2]));
+    record.record_take(1, granted(0));
+    record.record_take(2, granted(0));
+    assert_eq!(extend(&mut record, &servers, 504).set_first, set(&[1]));
+}
+
+#[test]
+fn s09_repairs_of_one_master_back_off_without_delaying_another() {
+    let mut record = held([TakeStatus::Missed, TakeStatus::Missed, granted(0)]);
+    let mut servers = Servers::healthy();
+    let now = at_millis(10);
+    let mut pause = |reachable: &[usize], changed: &[usize]| {
+        servers.reachable = set(reachable);
+        record.schedule_repairs(&servers, now, set(changed));
+        let pause = record.repair_due_in(now)?;
+        record.record_repair(now);
+        assert_eq!(record.repair_due_in(now), None);
+        Some(pause)
+    };
+    assert_eq!(
+        pause(&[0, 2], &[1, 2]),
+        None,
+        "one is away, one has a grant"
+    );
+    for factor in [0, 1, 2, 4] {
+        assert_eq!(pause(&[0, 2], &[0]), Some(REPAIR_PAUSE * factor));
+    }
+    assert_eq!(pause(&[0, 1, 2], &[0, 1]), Some(Duration::ZERO));
+    let longest = (0..40).map(|_| pause(&[0, 1, 2], &[0])).max();
+    assert_eq!(longest, Some(Some(ms(2_500))));
+    assert_eq!(pause(&[1, 2], &[]), None);
+    assert_eq!(pause(&[0, 1, 2], &[0]), Some(Duration::ZERO), "it is back");
+}
+
+#[test]
+fn s09_a_scheduled_repair_waits_for_its_turn_unless_the_master_leaves() {
+    let mut record = held([TakeStatus::Missed, granted(0), granted(0)]);
+    let mut servers = Servers::healthy();
+    let now = at_millis(10);
+    for changed in [set(&[0]), set(&[0]), set(&[])] {
+        record.schedule_repairs(&servers, now, changed);
+        assert_eq!(record.repair_due_in(now), Some(Duration::ZERO));
+    }
+    servers.reachable = set(&[1, 2]);
+    record.schedule_repairs(&servers, now, set(&[]));
+    assert_eq!(record.repair_due_in(now), None);
 }

@@ -9,8 +9,8 @@ use redquorum::core::{
 };
 
 use crate::at_millis;
-use crate::extension_record::{ms, ttl};
 use crate::failover::{enter, takeover};
+use crate::helpers::{ms, ttl};
 
 const OVERLAPS: Overlaps = Overlaps {
     restart: Duration::ZERO,

@@ -1,7 +1,9 @@
-//! Whether a ticket may be resumed although masters have restarted (S26).
+//! Tickets: whether one may be resumed although masters have restarted (S26), and its release.
 
 use redquorum::core::TicketCopies;
+use redquorum::core::record::PendingRelease;
 
+use crate::helpers::{set, ttl};
 use crate::three_of_five;
 
 #[test]
@@ -25,4 +27,12 @@ fn s26_a_ticket_with_a_missing_copy_is_resumed_only_if_no_quorum_can_have_used_i
         };
         assert_eq!(copies.allow_resume(three_of_five()), expected, "{given:?}");
     }
+}
+
+#[test]
+fn s07_the_release_of_a_ticket_follows_its_swap() {
+    let mut release = PendingRelease::of_value(set(&[0, 1, 2]), ttl(1_000));
+    release.record_replies(set(&[0]), set(&[1]));
+    let retries = release.retries();
+    assert_eq!((retries.own, retries.background), (set(&[2]), set(&[2])));
 }

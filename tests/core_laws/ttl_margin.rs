@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
+use redquorum::core::record::ExtensionReply;
 use redquorum::core::{
     Drift, ExtendReply, ExtendStep, Grant, History, Lease, Overlaps, Takeover, Term, Vote,
 };
 
 use crate::at_millis;
 use crate::failover::{enter, takeover};
+use crate::helpers::{self, Servers, granted, held, ms, reply, set};
 
 const TTL: u64 = 10;
 const OVERLAP: Duration = Duration::from_millis(10);
@@ -155,4 +157,21 @@ fn s22_reconnects_and_a_demoted_primary_leave_the_margin() {
     let b = a.followed_by(promote(history, "b", 103), at_millis(103));
     let b = b.followed_by(promote(history, "b", 104), at_millis(104));
     assert!(extend(&mut grant, b, (105, 105), OVERLAP));
+}
+
+#[test]
+fn s22_the_margin_of_a_request_or_an_extension_outlasts_an_overlap() {
+    let failover = Servers::replaced(&[0, 1, 2], 5_000);
+    let mut record = held([granted(6_000), granted(0), granted(0)]);
+    let mut before = helpers::extend(&mut record, &Servers::healthy(), 50);
+    let with_margin = ExtensionReply {
+        margin: ms(6_000),
+        ..reply(ExtendReply::Extended, 51)
+    };
+    record.count(&Servers::healthy(), &mut before, 1, with_margin);
+    let mut after = helpers::extend(&mut record, &failover, 200);
+    let yes = reply(ExtendReply::ExtendedInQuarantine, 201);
+    let votes = [0, 1, 2].map(|master| record.count(&failover, &mut after, master, yes));
+    assert_eq!(votes, [Vote::Yes, Vote::Yes, Vote::Absent]);
+    assert_eq!(after.voted_no, set(&[]));
 }

@@ -36,6 +36,7 @@ mod tests {
     mod deep;
     mod fencing;
     mod mutations;
+    mod permits;
     mod reductions;
     mod safety;
     mod shared;

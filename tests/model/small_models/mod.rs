@@ -2,8 +2,8 @@
 
 mod extension;
 mod failover {
+    mod cluster;
     mod reclaim;
-    mod slots;
     mod switchover;
 }
 mod grant;

@@ -1,5 +1,4 @@
-//! A lock that some clients share, and that another wants alone. And why permits are not
-//! counted.
+//! A lock that some clients share, and that another wants alone.
 //!
 //! Two readers and a writer meet the faults of the main model. The writer must always be alone.
 
@@ -9,7 +8,7 @@ use crate::main_model::promise::Promise;
 use crate::main_model::setting::{Mutation, Setting};
 
 /// A and B share the lock, C wants it alone.
-fn shared(name: &'static str) -> Setting<3> {
+pub(super) fn shared(name: &'static str) -> Setting<3> {
     Setting {
         shares: [true, true, false],
         ttl: [1; 3],
@@ -63,19 +62,6 @@ fn s13_no_quarantine_for_shares() {
         ..broken("S13: no quarantine for shares", Mutation::YoungShares)
     };
     explore_among::<3, 2>(setting).breaks(Promise::OneHolder, 11);
-}
-
-/// Three clients have two permits, without any fault.
-#[test]
-fn s18_permits_that_masters_count() {
-    let setting = Setting {
-        shares: [false; 3],
-        promises: &[Promise::OneHolder],
-        expects: &[],
-        mutation: Some(Mutation::PermitsCounted),
-        ..shared("S18: masters count permits")
-    };
-    explore_among::<3, 3>(setting).breaks(Promise::OneHolder, 15);
 }
 
 #[test]

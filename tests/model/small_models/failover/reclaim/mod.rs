@@ -10,11 +10,11 @@
 //! could only refuse more. `stale.rs` adds such keys.
 
 mod client;
-mod margin;
 mod protocol;
 mod server;
 mod stale;
 mod state;
+mod ttl_margin;
 
 use self::Kind::{Exclusive, Fenced, Shared};
 use self::stale::Checks;

@@ -1,18 +1,17 @@
-//! The verdict of a round that extends a lease (S9, S10).
+//! An extension: the verdict of its round, and the times that it asks for (S9, S10).
 
 use std::time::Duration;
 
 use proptest::prelude::*;
+use redquorum::core::Vote::{Absent, No, Yes};
+use redquorum::core::record::LockRecord;
 use redquorum::core::{
-    ExtendRound, ExtendVerdict, Lease, LeaseLoss, Moment, Quorum, Tally, Vote,
-    Vote::{Absent, No, Yes},
+    ExtendRound, ExtendVerdict, Lease, LeaseLoss, Moment, Quorum, Tally, Ttl, Vote,
 };
 
-use crate::{
-    Ask, asks, at_millis, nanos, nanos_at, quorums,
-    round::{self, Count, Reply, Round, with_replies},
-    three_of_five,
-};
+use crate::helpers::{Servers, extend, granted, held, ms, terms, ttl, until};
+use crate::round::{self, Count, Reply, Round, with_replies};
+use crate::{Ask, asks, at_millis, nanos, nanos_at, quorums, three_of_five};
 
 /// A round, and the numbers that it was made of.
 #[derive(Clone, Debug)]
@@ -260,4 +259,49 @@ proptest! {
             prop_assert_eq!(round.vote(master, vote, now), expired);
         }
     }
+}
+
+#[test]
+fn s09_s12_an_ended_lease_is_not_extended() {
+    let mut record = held([granted(0); 3]);
+    let servers = Servers::healthy();
+    let mut at = |now| record.extend(&servers, at_millis(now), terms(1_000), until(1_000));
+    assert!(at(999).is_some() && at(1_000).is_none());
+}
+
+#[test]
+fn s10_s13_the_times_of_an_extension() {
+    // The margin, the minimum hold, and the TTL asked for at 500 ms; the life of a set key, the
+    // fixed life, and the quarantine.
+    for (given, expected) in [
+        ((false, 0, 1_000), (1_000, Some(1_000), 1_000)),
+        ((false, 0, 300), (300, Some(1_000), 1_000)),
+        ((false, 0, 2_000), (2_000, None, 2_000)),
+        ((false, 800, 200), (300, Some(1_000), 1_000)),
+        ((false, 5_500, 2_000), (5_000, Some(5_000), 2_000)),
+        ((true, 5_500, 1_000), (5_000, Some(5_000), 1_000)),
+        ((true, 5_500, 2_000), (5_000, None, 2_000)),
+    ] {
+        let (has_margin, min_hold, asked) = given;
+        let mut record = LockRecord::new(3, at_millis(0), ttl(1_000), ttl(1_000), has_margin);
+        record.set_min_hold(ms(min_hold));
+        let plan = record.extend(
+            &Servers::healthy(),
+            at_millis(500),
+            terms(asked),
+            until(1_000),
+        );
+        let plan = plan.unwrap();
+        let fixed = plan.fixed_life.map(Ttl::as_millis);
+        let times = (plan.set_life.as_millis(), fixed, plan.voting_on.as_millis());
+        assert_eq!(times, expected, "{given:?}");
+    }
+}
+
+#[test]
+fn s10_of_two_extensions_at_once_the_later_deadline_stands() {
+    let extension = extend(&mut held([granted(0); 3]), &Servers::healthy(), 500);
+    let replaces = |present, confirmed| extension.replaces(until(present), until(confirmed));
+    assert!(replaces(1_000, 800), "the owner may shorten its lease");
+    assert!(replaces(1_400, 1_500) && !replaces(1_600, 1_500));
 }
