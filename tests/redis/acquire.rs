@@ -9,18 +9,18 @@ use crate::support::masters::{shared, unique};
 use crate::support::wait::{LONG_TTL, finished};
 use crate::support::{self, client, inspect};
 
-async fn builder() -> Builder {
+pub async fn builder() -> Builder {
     support::builder()
         .masters(shared().await.urls())
         .ttl(LONG_TTL)
 }
 
-async fn redlock() -> Redlock {
+pub async fn redlock() -> Redlock {
     client::connect(builder().await).await
 }
 
 /// How many masters have this value at the resource's own key.
-async fn holding(resource: impl AsRef<[u8]>, value: &str) -> usize {
+pub async fn holding(resource: impl AsRef<[u8]>, value: &str) -> usize {
     let values = shared().await.get(resource).await;
     let same = |found: &&Option<Vec<u8>>| found.as_deref() == Some(value.as_bytes());
     values.iter().filter(same).count()
@@ -83,49 +83,4 @@ async fn a_waiter_gets_it_when_it_expires() {
     assert_matches!(late, ReleaseError::NotHeld { .. });
     assert!(holding(&resource, second.token()).await >= 3);
     second.release().await.unwrap();
-}
-
-#[tokio::test]
-async fn s17_dropping_it_releases_it_everywhere() {
-    let resource = unique("lock");
-    drop(redlock().await.lock(&resource).await.unwrap());
-    shared().await.assert_free(&resource).await;
-}
-
-#[tokio::test]
-async fn any_bytes_are_a_resource_and_the_key_is_exactly_them() {
-    let redlock = redlock().await;
-    let mut long = unique("lock").into_bytes();
-    long.resize(8 * 1024, b'x');
-    let braces = unique("{a}{b").into_bytes();
-    let nul = [unique("nul").as_bytes(), b"\0\r\n*3"].concat();
-    let invalid_utf8 = [unique("bytes").as_bytes(), b"\xff\xfe"].concat();
-    for resource in [long, braces, nul, invalid_utf8] {
-        let lock = redlock.lock(&resource).await.unwrap();
-        assert_eq!(lock.resource(), resource);
-        assert!(holding(&resource, lock.token()).await >= 3);
-        lock.extend(LONG_TTL).await.unwrap();
-        lock.release().await.unwrap();
-        shared().await.assert_free(&resource).await;
-    }
-}
-
-#[tokio::test]
-async fn a_prefix_goes_before_the_resource() {
-    let redlock = client::connect(builder().await.key_prefix("app:")).await;
-    let resource = unique("lock");
-    let lock = redlock.lock(&resource).await.unwrap();
-    assert_eq!(lock.resource(), resource.as_bytes());
-    assert!(holding(format!("app:{resource}"), lock.token()).await >= 3);
-    assert_eq!(holding(&resource, lock.token()).await, 0);
-    lock.release().await.unwrap();
-}
-
-#[tokio::test]
-async fn clients_of_the_redis_crate_are_masters_too() {
-    let urls = shared().await.urls();
-    let clients = urls.iter().map(|url| redis::Client::open(&**url).unwrap());
-    let redlock = client::connect(support::builder().redis_clients(clients)).await;
-    let lock = redlock.lock(unique("lock")).await.unwrap();
-    assert_eq!(lock.release().await.unwrap().masters, 5);
 }

@@ -18,8 +18,10 @@ mod guarded_update;
 
 mod acl;
 mod acquire;
+mod blocking;
 mod cancellation;
 mod compose;
+mod config;
 mod connect;
 mod connection;
 mod credentials;
@@ -32,6 +34,7 @@ mod foreign;
 mod health;
 mod listing;
 mod loss;
+mod max_pause;
 mod membership;
 mod metrics;
 mod once;

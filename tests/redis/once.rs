@@ -1,4 +1,4 @@
-//! Orders that reach several processes, while a minority of masters fails.
+//! Jobs that run once: orders that reach several processes while masters fail, and their markers.
 
 use std::time::Duration;
 
@@ -6,8 +6,9 @@ use redquorum::{HoldError, Outcome, Redlock, Wait};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::connection::first_locks::one_is_slow;
 use crate::support::fleet::Fleet;
-use crate::support::kind::DAY;
+use crate::support::kind::{DAY, PERIOD};
 use crate::support::process::{self, Process};
 use crate::support::rng::{random, random_share};
 use crate::support::server::DURABLE;
@@ -197,4 +198,22 @@ async fn a_run_restores_its_marker_after_all_masters_were_killed() {
         Ok::<_, HoldError>(())
     });
     assert_eq!(outcome.await.unwrap(), Outcome::Ran(()));
+}
+
+/// On a bare quorum, the restart of one master would let the period run again.
+#[tokio::test]
+async fn the_marker_of_a_period_reaches_a_master_that_was_still_connecting() {
+    let fleet = Fleet::start(3).await;
+    // A master that the verdict does not need has the short timeout, which this sets.
+    let builder = support::builder().master_timeout(LIMIT);
+    let (_slow, redlock) = one_is_slow(&fleet, builder).await;
+    let job = redlock.lock("a").ttl(LONG_TTL).once_every(PERIOD);
+    let run = job.run(async |run| Ok::<_, redquorum::HoldError>(run.marker().to_vec()));
+    let redquorum::Outcome::Ran(marker) = run.await.unwrap() else {
+        panic!("the run was skipped");
+    };
+    eventually("the third has it too", async || {
+        fleet[2].get(&marker).await.is_some()
+    })
+    .await;
 }

@@ -5,7 +5,6 @@ use redquorum::{ExtendError, Guard, LockError, Redlock, ReleaseError};
 
 use crate::support::fleet::Fleet;
 use crate::support::proxy::{Flow, Proxy};
-use crate::support::server::Server;
 use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{self, client};
 
@@ -140,23 +139,4 @@ async fn s05_a_lost_reply_of_a_minority_changes_nothing() {
         masters.assert_recovered().await;
     };
     tokio::join!(lose(0), lose(1), lose(2));
-}
-
-#[tokio::test]
-async fn what_a_server_says_is_shown_in_one_short_line() {
-    let server = Server::start().await;
-    let proxy = Proxy::in_front_of(server.addr()).await;
-    let words = format!("DENIED one\r\ntwo \x1b[31m{}", "x".repeat(70_000));
-    let error = format!("!{}\r\n{words}\r\n", words.len());
-    proxy.replace_reply_to("HELLO", error.as_bytes());
-    let redlock = client::cold(proxy.builder());
-    let masters = redlock.masters().await;
-    let said = masters.masters()[0].last_error.as_deref();
-    assert!(
-        said.unwrap().starts_with("DENIED one  two  [31mxxx"),
-        "{said:?}"
-    );
-    let table = masters.to_string();
-    assert_eq!(table.lines().count(), 3, "{table}");
-    assert!(table.len() < 2_000, "{table}");
 }

@@ -3,6 +3,7 @@
 mod batches;
 mod client_names;
 mod dials;
-mod first_locks;
+pub mod first_locks;
 mod lost_replies;
 mod order;
+mod reconnects;

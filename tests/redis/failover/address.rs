@@ -133,30 +133,3 @@ async fn a_quarantine_does_not_hide_that_the_new_primary_lacks_replicas() {
     new.run("CONFIG SET min-replicas-to-write 1").await;
     until_refused(&running, "use a longer wait").await;
 }
-
-#[tokio::test]
-async fn max_pause_is_warned_of_at_an_address_with_replicas() {
-    let primary = Server::start().await;
-    let replica = Server::start().await;
-    let builder = || Redlock::builder().masters([primary.url()]);
-    let limited = || builder().max_pause(std::time::Duration::from_secs(3));
-    let warns = async |builder| {
-        let warnings = client::cold(builder).masters().await.warnings();
-        warnings.concat().contains("SENTINEL FAILOVER")
-    };
-    assert!(!warns(limited()).await);
-    replica.follow(&primary).await;
-    assert!(warns(limited()).await);
-    assert!(!warns(builder()).await);
-}
-
-#[tokio::test]
-async fn the_outcome_of_a_restart_is_unknown_without_an_uptime() {
-    let server = Server::start().await;
-    server.run("ACL SETUSER default -info").await;
-    let redlock = client::cold(Redlock::builder().masters([server.url()]));
-    let states = redlock.masters().await;
-    let forecast = states.forecast(redquorum::Incident::Restart);
-    assert_eq!(forecast.survives, redquorum::Survives::Unknown, "{states}");
-    assert!(forecast.detail.contains("uptime"), "{states}");
-}

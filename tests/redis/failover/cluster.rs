@@ -6,7 +6,9 @@ use std::time::Instant;
 use redquorum::{Builder, Inspection, LockError, Redlock, Wait};
 use tokio::task::JoinHandle;
 
+use super::discovery::both_acquire;
 use super::sentinel::{Failure, Last, works};
+use crate::support::bus::Bus;
 use crate::support::client::{cold, connect, patient, until_all_vote};
 use crate::support::kind::Kind;
 use crate::support::port::Port;
@@ -247,4 +249,79 @@ async fn s14_voter_slots_on_one_node_all_vote_and_the_slots_to_move_are_named() 
     }
     // A node that has all slots also works as an independent master.
     connect(support::builder().masters(shards.urls())).await;
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_s13_a_forced_failover_with_the_old_primary_cut_off_never_makes_two_holders() {
+    let shards = Shards::start(3, 1).await;
+    let old = &shards.nodes[1];
+    let bus = Bus::of(&shards).await;
+    let replica = shards.replica_of(old).await;
+    for node in &shards.nodes {
+        node.run("CONFIG SET cluster-node-timeout 15000").await;
+    }
+    let client = |seed: &Server| {
+        cold(
+            Redlock::builder()
+                .cluster([seed.url()], 1)
+                .ttl(2 * SECOND)
+                .wait(LIMIT),
+        )
+    };
+    let first = client(old).lock("a").auto_extend().await.unwrap();
+    bus.cut_off(old).await;
+    replica.run("CLUSTER FAILOVER FORCE").await;
+    eventually("it is promoted", async || {
+        replica
+            .ask::<String>("INFO replication")
+            .await
+            .contains("role:master")
+    })
+    .await;
+    assert!(first.is_valid(), "the old primary goes on");
+    let _second = client(replica).lock("a").await.unwrap();
+    assert!(!first.is_valid(), "two holders");
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_s14_a_cluster_grows_to_seven_shards_and_shrinks_to_one() {
+    let mut shards = Shards::start(1, 0).await;
+    let builder = support::builder().cluster(shards.urls(), 3);
+    let running = connect(builder.clone()).await;
+    let held = running.lock("held").ttl(LONG_TTL).await.unwrap();
+    for size in (2..=7).chain((1..=6).rev()) {
+        if size > shards.nodes.len() {
+            shards.grow().await;
+        } else {
+            shards.shrink().await;
+        }
+        until_all_vote(&running).await;
+        both_acquire(&running, &builder).await;
+        let refused = connect(builder.clone())
+            .await
+            .lock("held")
+            .try_once()
+            .await
+            .unwrap_err();
+        assert_matches!(refused, LockError::Taken { .. });
+        let mut nodes = 0;
+        for node in &shards.nodes {
+            nodes += usize::from(node.keys().await.iter().any(|key| key.ends_with(b"}held")));
+        }
+        let states = running.masters().await;
+        println!("{size} shards, voters on {nodes}: {:?}", states.warnings());
+        assert_eq!(
+            states.tolerance(),
+            Some(usize::from(nodes == 3)),
+            "{states}"
+        );
+        assert_eq!(
+            states.to_string().contains("move slot"),
+            nodes < 3,
+            "{states}"
+        );
+    }
+    held.release().await.unwrap();
 }

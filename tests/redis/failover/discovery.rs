@@ -1,6 +1,6 @@
-//! Finding masters while sentinels and cluster nodes fail, and while a cluster changes shape.
+//! Finding masters while sentinels and cluster nodes fail.
 
-use redquorum::{Builder, LockError, Redlock};
+use redquorum::{Builder, Redlock};
 
 use super::sentinel::Failure;
 use crate::support::bus::Bus;
@@ -10,7 +10,7 @@ use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
 use crate::support::time::SECOND;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::wait::{LONG_TTL, eventually};
 
 /// A lookup that waits for a silent node can't finish within a request's wait.
 fn never_timing_out() -> Builder {
@@ -18,7 +18,7 @@ fn never_timing_out() -> Builder {
 }
 
 /// Acquires a lock in a running and in a new process.
-async fn both_acquire(running: &Redlock, builder: &Builder) {
+pub(super) async fn both_acquire(running: &Redlock, builder: &Builder) {
     for redlock in [running, &cold(builder.clone())] {
         drop(redlock.lock(support::masters::unique("a")).await.unwrap());
     }
@@ -148,79 +148,4 @@ async fn an_idle_client_leaves_a_primary_that_is_cut_off_from_its_cluster() {
     .await;
     let _lock = redlock.lock("a").await.unwrap();
     assert_eq!(replica.keys().await.len(), 1);
-}
-
-#[tokio::test]
-#[ignore = "long: make test-long"]
-async fn long_s13_a_forced_failover_with_the_old_primary_cut_off_never_makes_two_holders() {
-    let shards = Shards::start(3, 1).await;
-    let old = &shards.nodes[1];
-    let bus = Bus::of(&shards).await;
-    let replica = shards.replica_of(old).await;
-    for node in &shards.nodes {
-        node.run("CONFIG SET cluster-node-timeout 15000").await;
-    }
-    let client = |seed: &Server| {
-        cold(
-            Redlock::builder()
-                .cluster([seed.url()], 1)
-                .ttl(2 * SECOND)
-                .wait(LIMIT),
-        )
-    };
-    let first = client(old).lock("a").auto_extend().await.unwrap();
-    bus.cut_off(old).await;
-    replica.run("CLUSTER FAILOVER FORCE").await;
-    eventually("it is promoted", async || {
-        replica
-            .ask::<String>("INFO replication")
-            .await
-            .contains("role:master")
-    })
-    .await;
-    assert!(first.is_valid(), "the old primary goes on");
-    let _second = client(replica).lock("a").await.unwrap();
-    assert!(!first.is_valid(), "two holders");
-}
-
-#[tokio::test]
-#[ignore = "long: make test-long"]
-async fn long_s14_a_cluster_grows_to_seven_shards_and_shrinks_to_one() {
-    let mut shards = Shards::start(1, 0).await;
-    let builder = support::builder().cluster(shards.urls(), 3);
-    let running = connect(builder.clone()).await;
-    let held = running.lock("held").ttl(LONG_TTL).await.unwrap();
-    for size in (2..=7).chain((1..=6).rev()) {
-        if size > shards.nodes.len() {
-            shards.grow().await;
-        } else {
-            shards.shrink().await;
-        }
-        until_all_vote(&running).await;
-        both_acquire(&running, &builder).await;
-        let refused = connect(builder.clone())
-            .await
-            .lock("held")
-            .try_once()
-            .await
-            .unwrap_err();
-        assert_matches!(refused, LockError::Taken { .. });
-        let mut nodes = 0;
-        for node in &shards.nodes {
-            nodes += usize::from(node.keys().await.iter().any(|key| key.ends_with(b"}held")));
-        }
-        let states = running.masters().await;
-        println!("{size} shards, voters on {nodes}: {:?}", states.warnings());
-        assert_eq!(
-            states.tolerance(),
-            Some(usize::from(nodes == 3)),
-            "{states}"
-        );
-        assert_eq!(
-            states.to_string().contains("move slot"),
-            nodes < 3,
-            "{states}"
-        );
-    }
-    held.release().await.unwrap();
 }

@@ -3,8 +3,10 @@
 use redquorum::Redlock;
 
 use crate::guarded_set;
+use crate::quarantine::incomplete_info::imitated;
 use crate::support::client::{connect, patient, until_all_vote};
 use crate::support::fleet::Fleet;
+use crate::support::imitation::Imitation;
 use crate::support::inspect;
 use crate::support::server::{DURABLE, Server};
 use crate::support::wait::{LONG_TTL, eventually};
@@ -113,4 +115,22 @@ async fn s16_two_owners_by_clocks_that_jumped_are_told_apart_by_the_resource() {
         assert_eq!(written.await, Ok(is_written));
     }
     assert_eq!(resource.get("stock").await.unwrap(), b"second");
+}
+
+#[tokio::test]
+async fn s16_a_replication_id_of_zeros_is_no_generation() {
+    let mut server = Server::start().await;
+    let url = imitated(&server, Imitation::GARNET).await;
+    let redlock = connect(support::builder().masters([url])).await;
+    let token = async || {
+        let lock = redlock.lock("a").fenced().await.unwrap();
+        let token = lock.fencing_token();
+        lock.release().await.unwrap();
+        token
+    };
+    token().await;
+    server.run("SAVE").await;
+    let before = token().await;
+    server.restart().await;
+    assert!(token().await > before);
 }

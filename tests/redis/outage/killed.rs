@@ -61,26 +61,6 @@ async fn with_three_refusing_connections_a_try_names_them() {
 }
 
 #[tokio::test]
-async fn building_needs_no_runtime_and_the_first_lock_decides() {
-    let mut fleet = Fleet::start(5).await;
-    fleet[0].kill();
-    fleet[1].kill();
-    let redlock = std::thread::scope(|scope| {
-        let build = || fleet.cold_client();
-        scope.spawn(build).join().expect("no runtime is needed")
-    });
-    let lock = redlock.lock("a").try_once().await.unwrap();
-    assert_eq!(lock.release().await.unwrap().removed, 3);
-
-    for master in 2..5 {
-        fleet[master].kill();
-    }
-    let redlock = fleet.cold_client();
-    let refused = redlock.lock("a").try_once().await.unwrap_err();
-    assert_matches!(refused, LockError::NoQuorum { .. });
-}
-
-#[tokio::test]
 async fn a_request_that_waits_has_the_lock_when_a_quorum_is_back() {
     let mut fleet = Fleet::start(3).await;
     fleet[0].kill();

@@ -1,6 +1,5 @@
-//! Servers whose `INFO` says less than that of Redis 7, or nothing just now (S13, S16).
+//! Servers whose `INFO` says less than that of Redis 7, or nothing just now (S13).
 
-use futures::future::join_all;
 use redquorum::{Incident, Survives};
 
 use super::*;
@@ -10,7 +9,7 @@ use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, answer, watching};
 use crate::support::wait::LONG_TTL;
 
-async fn imitated(server: &Server, imitation: Imitation) -> String {
+pub async fn imitated(server: &Server, imitation: Imitation) -> String {
     format!("redis://{}", imitation.in_front_of(server.addr()).await)
 }
 
@@ -62,34 +61,6 @@ async fn s13_a_false_uptime_does_not_count() {
 }
 
 #[tokio::test]
-async fn s13_a_limited_pause_needs_no_optional_command() {
-    let check = async |rules| {
-        let server = Server::start().await;
-        let url = limited_user(&server, rules).await;
-        let began = Instant::now();
-        assert_pauses(&cold(long_quarantine([url]).max_pause(SHORT)), began).await;
-    };
-    join_all(["", "-info -time", "-pttl"].map(check)).await;
-}
-
-/// Nothing else shows that holders can write.
-#[tokio::test]
-async fn s13_the_pause_is_not_limited_while_the_acl_forbids_its_marks() {
-    let server = Server::start().await;
-    let url = limited_user(&server, "resetkeys ~next").await;
-    let redlock = cold(long_quarantine([url]).max_pause(SHORT));
-    let error = redlock.lock("next").await.unwrap_err();
-    assert!(
-        is_quarantined(error.report().unwrap().first_fault()),
-        "{error}"
-    );
-    let allowed = Instant::now();
-    server.run("ACL SETUSER limited ~*").await;
-    until_health(&redlock, |states| states.voting() == 1).await;
-    assert!(allowed.elapsed() >= SHORT);
-}
-
-#[tokio::test]
 async fn missing_guarantees_are_reported() {
     let server = Server::start().await;
     for (imitation, warning) in [
@@ -103,24 +74,6 @@ async fn missing_guarantees_are_reported() {
         let url = imitated(&server, imitation).await;
         until_warned(&cold(support::builder().masters([url])), warning).await;
     }
-}
-
-#[tokio::test]
-async fn s16_a_replication_id_of_zeros_is_no_generation() {
-    let mut server = Server::start().await;
-    let url = imitated(&server, Imitation::GARNET).await;
-    let redlock = connect(support::builder().masters([url])).await;
-    let token = async || {
-        let lock = redlock.lock("a").fenced().await.unwrap();
-        let token = lock.fencing_token();
-        lock.release().await.unwrap();
-        token
-    };
-    token().await;
-    server.run("SAVE").await;
-    let before = token().await;
-    server.restart().await;
-    assert!(token().await > before);
 }
 
 #[tokio::test]
@@ -183,4 +136,15 @@ async fn s13_a_stamp_in_the_future_is_kept_and_a_second_one_dates_the_server() {
 
     server.run(&format!("DECRBY {second} {micros}")).await;
     let _lock = finished(new_client().await.lock("a")).await.unwrap();
+}
+
+#[tokio::test]
+async fn s13_where_info_is_forbidden_the_age_counts_from_the_connection() {
+    let server = Server::start().await;
+    let url = limited_user(&server, "-info").await;
+    grow_up(&server).await;
+    let informed = cold(short_quarantine([server.url()]));
+    assert!(verdict(&informed).await.votes());
+    let connected = Instant::now();
+    assert_pauses(&cold(short_quarantine([url])), connected).await;
 }

@@ -1,7 +1,8 @@
 //! Masters that may have lost locks. These tests show what age a client finds for a real server.
 //! The exact times that follow from an age are in `memory/quarantine`.
 
-mod incomplete_info;
+mod appendfsync_always;
+pub mod incomplete_info;
 mod reclaim;
 mod replaced;
 mod restarts;
@@ -19,7 +20,7 @@ use crate::support::wait::{LIMIT, eventually, finished, until_some};
 use crate::support::{self, inspect};
 
 /// A quarantine that a test can wait for.
-const SHORT: Duration = SECOND;
+pub const SHORT: Duration = SECOND;
 
 /// A quarantine that outlasts the test, but is over for a server after `mark_data`.
 const LONG: Duration = Duration::from_secs(600);
@@ -57,13 +58,13 @@ async fn promoted_replica(args: &[&str]) -> Server {
 }
 
 /// The URL of a user who may do everything, except as these rules say.
-async fn limited_user(server: &Server, rules: &str) -> String {
+pub async fn limited_user(server: &Server, rules: &str) -> String {
     let user = format!("ACL SETUSER limited on >password ~* +@all {rules}");
     server.run(&user).await;
     format!("redis://limited:password@{}", server.addr())
 }
 
-fn is_quarantined(fault: Option<&Fault>) -> bool {
+pub fn is_quarantined(fault: Option<&Fault>) -> bool {
     matches!(fault, Some(Fault::Quarantined { .. }))
 }
 
@@ -89,7 +90,7 @@ async fn until_aged(redlock: &Redlock, age: Duration) {
 }
 
 /// Asserts that the client gets a lock, but not within a [`SHORT`] quarantine of the change.
-async fn assert_pauses(redlock: &Redlock, changed: Instant) {
+pub async fn assert_pauses(redlock: &Redlock, changed: Instant) {
     let _lock = finished(redlock.lock("next")).await.unwrap();
     let pause = changed.elapsed();
     assert!(pause >= SHORT, "granted after {pause:?}");

@@ -1,10 +1,9 @@
-//! What the caller's runtimes do, or don't do, costs no lock.
+//! A holder whose runtime is blocked or stands still keeps its lock, and leaves no key.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use redquorum::LeaseHandle;
-use redquorum::blocking::block_on;
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
@@ -12,11 +11,11 @@ use crate::support::fleet::Fleet;
 use crate::support::proxy::{Flow, Proxy};
 use crate::support::runtime::{current_thread, multi_thread};
 use crate::support::time::SECOND;
-use crate::support::wait::{LIMIT, LONG_TTL};
+use crate::support::wait::LONG_TTL;
 use crate::support::{self, client};
 
 /// Masters, and the runtime that looks after them.
-fn masters() -> (Runtime, Fleet) {
+pub fn masters() -> (Runtime, Fleet) {
     let lasting = multi_thread();
     let fleet = lasting.block_on(Fleet::start(3));
     (lasting, fleet)
@@ -77,52 +76,4 @@ fn s07_no_key_is_given_back_after_its_release() {
     lasting.block_on(fleet.assert_no_keys());
     idle.block_on(async { sleep(SECOND / 5).await });
     lasting.block_on(fleet.assert_no_keys());
-}
-
-#[test]
-fn a_runtime_that_is_idle_stops_no_other() {
-    let (_lasting, fleet) = masters();
-    let idle = current_thread();
-    let redlock = idle.block_on(fleet.client());
-    let held = idle.block_on(redlock.lock("a").into_future()).unwrap();
-    for _ in 0..3 {
-        current_thread().block_on(async {
-            let lock = redlock.lock("b").try_once().await.unwrap();
-            lock.release().await.unwrap();
-        });
-    }
-    idle.block_on(held.release()).unwrap();
-}
-
-/// As in a program that is not async at all.
-#[test]
-fn a_job_without_a_runtime_keeps_its_lock() {
-    let (_lasting, fleet) = masters();
-    let redlock = block_on(fleet.client());
-    let lock = block_on(redlock.lock("a").auto_extend()).unwrap();
-    block_until_extended(lock.lease());
-    assert!(block_on(redlock.lock("a").try_once()).is_err());
-    assert!(block_on(lock.release()).unwrap().removed >= 2);
-    let section = block_on(
-        redlock
-            .lock("a")
-            .hold(|lease| async move { lease.is_valid() }),
-    );
-    assert!(section.unwrap());
-}
-
-/// The inner call parks the same thread while the outer one is woken.
-#[test]
-fn a_blocking_call_inside_another_loses_no_wake_up() {
-    let (end, ended) = std::sync::mpsc::channel();
-    std::thread::spawn(move || {
-        let (wake, woken) = tokio::sync::oneshot::channel();
-        let inner = async {
-            wake.send(()).unwrap();
-            block_on(async { sleep(Duration::from_millis(10)).await });
-        };
-        let (woken, ()) = block_on(futures::future::join(woken, inner));
-        end.send(woken).unwrap();
-    });
-    assert_eq!(ended.recv_timeout(LIMIT), Ok(Ok(())));
 }

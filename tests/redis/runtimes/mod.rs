@@ -2,5 +2,5 @@
 
 pub mod blocked;
 mod moved_futures;
-mod multiple;
+pub mod multiple;
 mod timers;

@@ -2,29 +2,27 @@
 //! what must go on runs on the library's own thread: so it makes no difference to a lock which
 //! runtimes are idle, or have ended.
 
-use std::thread;
-
 use redquorum::{Guard, Redlock};
 use tokio::runtime::Runtime;
 
-use crate::support::proxy::{Flow, Proxy};
+use super::blocked::masters;
+use crate::support::proxy::Proxy;
 use crate::support::runtime::{current_thread, multi_thread};
 use crate::support::server::Server;
-use crate::support::time::SECOND;
-use crate::support::wait::{LONG_TTL, eventually, finished};
+use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{client, inspect};
 
 /// A master behind a proxy, and a coordinator of its own; the runtime that the
 /// proxy runs on outlives those of the coordinator.
-struct Master {
+pub struct Master {
     server: Server,
-    proxy: Proxy,
-    redlock: Redlock,
-    lasting: Runtime,
+    pub proxy: Proxy,
+    pub redlock: Redlock,
+    pub lasting: Runtime,
 }
 
 impl Master {
-    fn start() -> Self {
+    pub fn start() -> Self {
         let lasting = multi_thread();
         let (server, proxy) = lasting.block_on(async {
             let server = Server::start().await;
@@ -41,17 +39,17 @@ impl Master {
         }
     }
 
-    fn take(&self, runtime: &Runtime) -> Guard {
+    pub fn take(&self, runtime: &Runtime) -> Guard {
         let taken = runtime.block_on(self.redlock.lock("a").into_future());
         taken.unwrap()
     }
 
-    async fn assert_free(&self, key: &str) {
+    pub async fn assert_free(&self, key: &str) {
         inspect::assert_free(&[self.server.url()], key).await;
     }
 }
 
-const BOTH_KINDS: [fn() -> Runtime; 2] = [current_thread, multi_thread];
+pub const BOTH_KINDS: [fn() -> Runtime; 2] = [current_thread, multi_thread];
 
 #[test]
 fn connections_of_runtimes_that_ended_are_closed() {
@@ -65,31 +63,6 @@ fn connections_of_runtimes_that_ended_are_closed() {
     let closed = async || master.proxy.open_connections() <= 1;
     let closed = eventually("only the library's own is left", closed);
     master.lasting.block_on(closed);
-}
-
-#[test]
-fn s17_a_guard_that_is_dropped_while_its_runtime_is_idle_or_gone_frees_the_lock() {
-    for new_runtime in BOTH_KINDS {
-        let master = Master::start();
-        let assert_freed = || {
-            master.lasting.block_on(async {
-                finished(master.redlock.settled()).await;
-                master.assert_free("a").await;
-            });
-        };
-        let runtime = new_runtime();
-        runtime.block_on(async { drop(master.redlock.lock("a").await.unwrap()) });
-        assert_freed();
-        drop(master.take(&runtime));
-        assert_freed();
-        let lock = master.take(&runtime);
-        drop(runtime);
-        drop(lock);
-        assert_freed();
-        // The runtime ends right after the drop, perhaps before the release is written.
-        new_runtime().block_on(async { drop(master.redlock.lock("a").await.unwrap()) });
-        assert_freed();
-    }
 }
 
 #[test]
@@ -166,26 +139,6 @@ fn s07_the_connection_of_a_runtime_that_ended_is_closed_before_its_releases_are_
     });
 }
 
-#[test]
-fn a_release_waits_for_the_connection_that_is_made_anew() {
-    let master = Master::start();
-    let runtime = multi_thread();
-    let lock = master.take(&runtime);
-    // A connection that has stood for so long is made anew at once.
-    thread::sleep(SECOND);
-    // That takes a while.
-    master.proxy.replies(Flow::Delay(SECOND / 50));
-    let before = master.proxy.connections();
-    master.proxy.reset();
-    runtime.block_on(async {
-        eventually("the loss is known", async || {
-            master.proxy.connections() > before
-        })
-        .await;
-        lock.release().await.unwrap();
-    });
-}
-
 /// In such a runtime nobody connects anew while it is idle.
 #[test]
 fn try_once_works_again_after_an_outage_in_a_runtime_that_is_entered_for_it_alone() {
@@ -208,12 +161,16 @@ fn try_once_works_again_after_an_outage_in_a_runtime_that_is_entered_for_it_alon
 }
 
 #[test]
-fn a_release_right_after_the_connection_broke_waits_for_the_new_one() {
-    let master = Master::start();
-    let runtime = current_thread();
-    let lock = master.take(&runtime);
-    // A connection that has stood for so long is made anew at once.
-    thread::sleep(SECOND);
-    master.proxy.reset();
-    runtime.block_on(lock.release()).unwrap();
+fn a_runtime_that_is_idle_stops_no_other() {
+    let (_lasting, fleet) = masters();
+    let idle = current_thread();
+    let redlock = idle.block_on(fleet.client());
+    let held = idle.block_on(redlock.lock("a").into_future()).unwrap();
+    for _ in 0..3 {
+        current_thread().block_on(async {
+            let lock = redlock.lock("b").try_once().await.unwrap();
+            lock.release().await.unwrap();
+        });
+    }
+    idle.block_on(held.release()).unwrap();
 }

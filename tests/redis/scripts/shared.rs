@@ -1,22 +1,20 @@
-//! The scripts of shared locks, and the one that says who has a lock.
+//! The scripts of shared locks.
 
 use super::{GONE, OTHER, OWN, lives_for, run};
 use crate::support::server::Server;
 use redis::Value;
 
-const TAKE: &str = script!("shared/clock", "shared/take", "shared/share");
+pub(super) const TAKE: &str = script!("shared/clock", "shared/take", "shared/share");
 const EXTEND: &str = script!("shared/clock", "shared/extend", "shared/share");
 const RELEASE: &str = script!("wake", "shared/release");
-const READ: &str = script!("read");
-const SWAP: &str = script!("swap");
 
-const A: &str = "00000000000a0000000000008000800000000000000a";
-const B: &str = "host:00000000000a0000000000008000800000000000000b";
+pub(super) const A: &str = "00000000000a0000000000008000800000000000000a";
+pub(super) const B: &str = "host:00000000000a0000000000008000800000000000000b";
 const C: &str = "00000000000a0000000000004000800000000000000c";
 const OLD: &str = "00000000000a0000000000008000800000000000000d";
 
-const YES: Value = Value::Int(1);
-const NO: Value = Value::Int(0);
+pub(super) const YES: Value = Value::Int(1);
+pub(super) const NO: Value = Value::Int(0);
 const OTHERS_WAIT: Value = Value::Int(2);
 
 #[tokio::test]
@@ -115,48 +113,4 @@ async fn the_last_reader_deletes_the_key_and_wakes_the_queue() {
     assert_eq!((other, first, second, queue), (NO, YES, YES, Value::Int(2)));
     assert_eq!((last, nobody, refused, waits), (YES, NO, NO, YES));
     assert!(for_the_others);
-}
-
-#[tokio::test]
-async fn a_read_tells_locks_from_data_and_stops_after_a_long_value() {
-    let server = Server::start().await;
-    let mut c = server.connection().await;
-    run(&mut c, &["SET", "alone", A, "PX", "600000"]).await;
-    run(&mut c, &["SET", "endless", A]).await;
-    run(
-        &mut c,
-        &["SET", "long", &"x".repeat(1 << 20), "PX", "600000"],
-    )
-    .await;
-    run(&mut c, &["EVAL", TAKE, "1", "shared", B, "600000"]).await;
-    let read = [
-        "EVAL", READ, "5", "free", "alone", "endless", "long", "shared", "0", "9",
-    ];
-    let all = [(0, None), (2, Some(A)), (5, None), (1, None), (3, Some(B))];
-    for (rule, expected) in [("+strlen", &all[..]), ("-strlen", &all[..4])] {
-        run(&mut c, &["ACL", "SETUSER", "default", rule]).await;
-        let (_, rows): (u64, Vec<(u8, u64, Vec<String>)>) =
-            redis::from_redis_value(run(&mut c, &read).await).unwrap();
-        let found: Vec<_> = rows
-            .iter()
-            .map(|row| (row.0, row.2.first().map(String::as_str)))
-            .collect();
-        assert_eq!(found, expected);
-    }
-}
-
-#[tokio::test]
-async fn only_the_holder_leaves_a_minimum_hold() {
-    let server = Server::start().await;
-    let mut c = server.connection().await;
-    run(&mut c, &["SET", "lock", A, "PX", "6000000"]).await;
-    let leave = |token| ["EVAL", SWAP, "1", "lock", token, "kept", "200000"];
-    let others = run(&mut c, &leave("yours")).await;
-    let untouched = lives_for(&mut c, "lock", 6_000_000).await;
-    let own = run(&mut c, &leave(A)).await;
-    let is_left = lives_for(&mut c, "lock", 200_000).await;
-    let again = run(&mut c, &leave(A)).await;
-    assert_eq!((others, own, again), (NO, YES, NO));
-    assert!(untouched);
-    assert!(is_left);
 }

@@ -1,0 +1,38 @@
+//! Warnings about settings under which an old primary would go on granting locks.
+
+use crate::support::client::{cold, until_healthy, until_warned};
+use crate::support::fleet::Fleet;
+use crate::support::server::Server;
+use crate::support::shards::Shards;
+
+#[tokio::test]
+async fn an_old_primary_that_nothing_would_stop_is_a_warning() {
+    let shards = Shards::start(1, 0).await;
+    let server = Server::start().await;
+    let replica = Server::start().await;
+    replica.follow(&server).await;
+    let _shard_replica = shards.add_replica(&shards.nodes[0]).await;
+    for (primary, builder) in [
+        (&server, server.builder()),
+        (
+            &shards.nodes[0],
+            support::builder().cluster(shards.urls(), 1),
+        ),
+    ] {
+        let redlock = cold(builder);
+        until_warned(&redlock, "two holders").await;
+        primary.run("CONFIG SET min-replicas-to-write 1").await;
+        until_healthy(&redlock).await;
+    }
+}
+
+#[tokio::test]
+async fn min_replicas_to_write_must_be_too_high_for_two_primaries() {
+    let server = Server::start_with(&["--min-replicas-to-write", "1"]).await;
+    let port = server.addr().port().to_string();
+    let _replicas = Fleet::start_with(3, &["--replicaof", "127.0.0.1", &port]).await;
+    let redlock = cold(server.builder());
+    until_warned(&redlock, "min-replicas-to-write to 2").await;
+    server.run("CONFIG SET min-replicas-to-write 2").await;
+    until_healthy(&redlock).await;
+}
