@@ -1,14 +1,18 @@
-//! Dropping a request, a guard, an extension or a release at any time (S17).
+//! Dropping a request, a guard, a section, an extension or a release at any time (S17).
 
 use std::future::{Future, IntoFuture, poll_fn};
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
-use crate::helpers::*;
-use crate::support::wait::LONG_TTL;
 use redquorum::{Guard, MemoryMaster, Wait};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
+
+use crate::extension::automatic::{executed_in, kept};
+use crate::helpers::*;
+use crate::sections::hold::{Section, request};
+use crate::support::time::{HOUR, SECOND};
 
 /// How a master behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -272,13 +276,13 @@ async fn s17_a_request_dropped_by_a_plain_thread_is_released() {
     assert_no_keys(&masters);
 }
 
-fn runtime() -> Runtime {
+pub(crate) fn runtime() -> Runtime {
     let mut builder = Builder::new_current_thread();
     builder.enable_all().start_paused(true).build().unwrap()
 }
 
 /// A lock, the masters, and the runtime that they were made in.
-fn held() -> (Runtime, [MemoryMaster; 3], Guard) {
+pub(crate) fn held() -> (Runtime, [MemoryMaster; 3], Guard) {
     let runtime = runtime();
     let (masters, lock) = runtime.block_on(async {
         let masters = masters::<3>();
@@ -331,31 +335,6 @@ fn s17_a_request_dropped_after_its_runtime_has_ended_does_not_panic() {
     }
 }
 
-#[test]
-fn a_guard_can_be_asked_outside_of_its_runtime() {
-    let runtime = runtime();
-    let lock = runtime.block_on(async {
-        let masters = masters::<3>();
-        delay(&masters, &[0, 0, 1000]);
-        let redlock = builder(&masters).ttl(LONG_TTL).build().unwrap();
-        let lock = redlock.lock(KEY).await.unwrap();
-        sleep(ms(1000)).await;
-        lock
-    });
-    assert_eq!(lock.granted(), 2, "the third grant is on its way back");
-    assert!(lock.is_valid());
-    assert!(lock.ensure(LONG_TTL / 2).is_ok());
-}
-
-#[test]
-fn s17_a_guard_of_one_runtime_can_be_released_in_another() {
-    let (first, masters, lock) = held();
-    let second = runtime();
-    assert_eq!(second.block_on(lock.release()).unwrap().removed, 3);
-    assert_no_keys(&masters);
-    drop(first);
-}
-
 /// It was woken, and never asks: the next one has its turn.
 #[tokio::test(start_paused = true)]
 async fn s17_a_waiter_dropped_after_the_lock_was_handed_to_it_leaves_nothing() {
@@ -381,4 +360,115 @@ fn s17_a_lost_release_is_retried_though_its_runtime_ends() {
     assert!(masters[0].get(KEY).is_some());
     drop(runtime);
     assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s10_a_cancelled_extension_leaves_the_lease_and_the_next_can_run() {
+    // At 10 ms the time-out and the answers come in the same moment.
+    for after in (0..12).filter(|after| *after != 10) {
+        let masters = masters::<3>();
+        let lock = hold(&masters, ms(1000)).await;
+        delay(&masters, &[5, 5, 5]);
+        let cancelled = timeout(ms(after), lock.extend(ms(9000))).await;
+        assert_eq!(cancelled.is_err(), after < 10, "after {after} ms");
+        if cancelled.is_err() {
+            assert_eq!(lock.remaining(), ms(988 - after));
+        }
+        assert_eq!(lock.extend(ms(1000)).await.unwrap(), ms(978));
+        heal(&masters).await;
+        assert_backed(&lock, &masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s10_a_cancelled_shorter_extension_leaves_the_lease() {
+    for after in 1..10 {
+        let masters = masters::<3>();
+        let lock = hold(&masters, ms(1000)).await;
+        delay(&masters, &[5, 5, 5]);
+        assert!(timeout(ms(after), lock.extend(ms(100))).await.is_err());
+        assert_eq!(lock.remaining(), ms(988 - after));
+        sleep(ms(900)).await;
+        assert_backed(&lock, &masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s10_a_release_comes_after_an_extension_that_was_cancelled() {
+    for after in 0..12 {
+        let masters = masters::<3>();
+        let lock = hold(&masters, ms(1000)).await;
+        delay(&masters, &[5, 10, 20]);
+        let _ = timeout(ms(after), lock.extend(ms(60_000))).await;
+        let released = lock.release().await.unwrap();
+        assert!(released.removed >= 2);
+        sleep(ms(200)).await;
+        assert_no_keys(&masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s12_renewal_stops_when_the_task_that_owns_the_guard_is_aborted() {
+    let masters = masters::<3>();
+    let request = kept(&masters, SECOND);
+    let owner = tokio::spawn(async move {
+        let _lock = request.await.unwrap();
+        std::future::pending::<()>().await;
+    });
+    sleep(5 * SECOND).await;
+    assert!(masters[0].get(KEY).is_some());
+    owner.abort();
+    sleep(ms(1)).await;
+    assert_no_keys(&masters);
+    assert_eq!(executed_in(&masters, HOUR).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s12_an_interrupted_acquisition_renews_nothing() {
+    for after in 0..12 {
+        let masters = masters::<3>();
+        delay(&masters, &[5, 5, 5]);
+        let taken = timeout(ms(after), kept(&masters, SECOND).into_future()).await;
+        drop(taken);
+        sleep(ms(100)).await;
+        assert_no_keys(&masters);
+        assert_eq!(executed_in(&masters, HOUR).await, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_that_was_never_polled_is_sent_all_the_same() {
+    let masters = masters::<3>();
+    let lock = redlock(&masters).lock(KEY).await.unwrap();
+    drop(lock.release());
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s17_a_cancelled_section_is_dropped_and_then_the_lock_is_released() {
+    let masters = masters::<3>();
+    let (section, held) = Section::new(&masters);
+    let running = request(&masters).hold(|_| async move {
+        let _section = section;
+        std::future::pending::<()>().await;
+    });
+    assert!(timeout(5 * SECOND, running).await.is_err());
+    assert!(
+        held.load(Ordering::SeqCst),
+        "released before it was dropped"
+    );
+    sleep(ms(1)).await;
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s17_a_request_that_is_cancelled_at_any_time_leaves_nothing() {
+    for after in 0..40 {
+        let masters = masters::<3>();
+        delay(&masters, &[5, 5, 5]);
+        let section = request(&masters).hold(|_| sleep(ms(15)));
+        let _ = timeout(ms(after), section).await;
+        sleep(ms(100)).await;
+        assert_no_keys(&masters);
+    }
 }

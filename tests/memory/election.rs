@@ -2,14 +2,16 @@
 
 use std::future::pending;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use redquorum::{LockError, MemoryMaster, Retry};
+use redquorum::{LockError, LossReason, MemoryMaster, Retry};
+use tokio::spawn;
 use tokio::time::{Instant, advance, sleep, timeout};
 
 use crate::helpers::{
-    KEY, assert_no_keys, builder, heal, masters, masters_and_client, ms, redlock,
+    KEY, assert_no_keys, builder, delay, heal, masters, masters_and_client, ms, redlock,
 };
 use crate::support::time::HOUR;
 
@@ -190,4 +192,57 @@ async fn an_observer_sees_no_change_when_the_leader_survives_a_restart() {
     timeout(ms(20_000), watch.changed()).await.unwrap_err();
     leadership.resign().await.unwrap();
     assert_eq!(watch.changed().await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_finishes_its_step_and_hands_over() {
+    let masters = masters::<3>();
+    let here = redlock(&masters);
+    let there = redlock(&masters);
+    let leader = here.clone();
+    let leading = spawn(async move {
+        let work = async |_| {
+            leader.shutting_down().await;
+            sleep(ms(2_000)).await;
+        };
+        leader.election(KEY).lead(work).await
+    });
+    sleep(ms(100)).await;
+    let began = Instant::now();
+    let election = there.election(KEY);
+    let (drained, successor) = tokio::join!(here.drain(ms(30_000)), election.campaign());
+    assert!(drained.is_ok() && successor.unwrap().is_valid());
+    // Memory masters wake nobody, and a waiter polls every 250 ms at most.
+    assert!((ms(2_000)..=ms(2_250)).contains(&began.elapsed()));
+    leading.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn s12_a_leader_that_hangs_is_replaced() {
+    let masters = masters::<3>();
+    let election = || redlock(&masters).election(KEY).heartbeat(ms(5_000));
+    let first = election().campaign().await.unwrap();
+    let began = Instant::now();
+    let second = election().campaign().await.unwrap();
+    assert!(began.elapsed() < ms(5_000) + TTL);
+    assert_eq!(first.loss(), Some(LossReason::MissedHeartbeat));
+    assert!(second.term() > first.term());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_cut_off_is_warned_by_the_margin() {
+    for cut_off in [MemoryMaster::stall, MemoryMaster::kill] {
+        let masters = masters::<3>();
+        delay(&masters, &[1, 5, 20]);
+        let leader = redlock(&masters).election(KEY).campaign().await.unwrap();
+        let mut warning = Box::pin(leader.expiring(ms(5_000)));
+        timeout(ms(600_000), &mut warning).await.unwrap_err();
+        masters[..2].iter().for_each(cut_off);
+        warning.await;
+        assert_eq!(leader.remaining(), ms(5_000));
+        leader.expiring(ms(1_000)).await;
+        assert_eq!((leader.remaining(), leader.loss()), (ms(1_000), None));
+        leader.expiring(ms(0)).await;
+        assert_eq!(leader.loss(), Some(LossReason::Expired));
+    }
 }

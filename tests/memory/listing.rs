@@ -37,26 +37,6 @@ async fn s13_a_master_that_came_up_lately_is_not_believed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_who_share_a_lock_are_found() {
-    let masters = masters::<3>();
-    let here = owned_by(&masters, "a");
-    let there = owned_by(&masters, "b");
-    let _shares = (
-        here.lock(KEY).shared().await.unwrap(),
-        there.lock(KEY).shared().await.unwrap(),
-    );
-    let Inspection::Held(holders) = here.inspect(KEY).await else {
-        panic!("it is held");
-    };
-    let mut owners: Vec<_> = holders
-        .into_iter()
-        .filter_map(|holder| holder.owner)
-        .collect();
-    owners.sort();
-    assert_eq!(owners, ["a", "b"]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_inspection_does_not_wait_for_a_slow_minority() {
     let (masters, redlock) = masters_and_client::<5>();
     let _writer = redlock.lock("written").await.unwrap();

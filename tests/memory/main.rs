@@ -9,6 +9,7 @@ extern crate redquorum_test_support as support;
 
 mod acquire;
 mod api;
+mod blocking;
 mod cancellation;
 mod config;
 mod connect;

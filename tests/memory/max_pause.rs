@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use redquorum::{Builder, ConfigError, Fault, LockError, LossReason, MemoryMaster, Redlock, Wait};
+use redquorum::{Builder, ConfigError, LockError, LossReason, MemoryMaster, Redlock, Wait};
 use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
 use crate::support::kind::Kind;
 
-const PAUSE: Duration = Duration::from_secs(3);
-const QUARANTINE: Duration = Duration::from_secs(10);
+pub(crate) const PAUSE: Duration = Duration::from_secs(3);
+pub(crate) const QUARANTINE: Duration = Duration::from_secs(10);
 
-fn limited(masters: &[MemoryMaster]) -> Redlock {
+pub(crate) fn limited(masters: &[MemoryMaster]) -> Redlock {
     builder(masters).max_pause(PAUSE).build().unwrap()
 }
 
@@ -111,27 +111,4 @@ async fn s24_a_recent_holder_removes_the_key_of_its_predecessor() {
     restart_all(&masters);
     sleep(PAUSE).await;
     assert_eq!((lock.loss(), having(&masters, lock.token())), (None, 1));
-}
-
-#[tokio::test(start_paused = true)]
-async fn s26_a_ticket_waits_for_the_full_quarantine() {
-    let masters = masters::<3>();
-    let redlock = limited(&masters);
-    let guard = redlock.lock(KEY).await.unwrap();
-    let ticket = guard.detach(ms(60_000)).await.unwrap();
-    masters.iter().for_each(MemoryMaster::save);
-    restart_all(&masters);
-    let began = Instant::now();
-    sleep(PAUSE).await;
-    let error = redlock.resume(&ticket).try_once().await.unwrap_err();
-    let LockError::NoQuorum { report, .. } = &error else {
-        panic!("{error}");
-    };
-    let remaining = QUARANTINE - PAUSE;
-    assert_eq!(
-        report.first_fault(),
-        Some(&Fault::Quarantined { remaining })
-    );
-    let _resumed = redlock.resume(&ticket).await.unwrap();
-    assert_eq!(began.elapsed(), QUARANTINE);
 }

@@ -1,12 +1,14 @@
-//! A master that hangs is still sent the commands that nobody repeats later.
+//! Masters that hang or are gone: what a minority of them costs, and which commands they are sent.
+
+use std::time::Duration;
 
 use redquorum::{MemoryMaster, Redlock};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
 
 /// Runs the operation while the master is known to be silent, which it is for 20 ms more.
-async fn while_silent<T>(
+pub(crate) async fn while_silent<T>(
     redlock: &Redlock,
     master: &MemoryMaster,
     operation: impl Future<Output = T>,
@@ -22,6 +24,7 @@ async fn while_silent<T>(
     tokio::join!(operation, resume).0
 }
 
+/// A master that hangs is still sent an unlock, since nobody repeats that command later.
 #[tokio::test(start_paused = true)]
 async fn an_unlock_reaches_it() {
     let (masters, redlock) = masters_and_client::<3>();
@@ -34,11 +37,27 @@ async fn an_unlock_reaches_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_ticket_reaches_it() {
+async fn a_minority_that_is_stalled_or_down_costs_nothing() {
+    let masters = masters::<5>();
+    masters[0].stall();
+    masters[3].cut_off();
+    let began = Instant::now();
+    let lock = redlock(&masters).lock(KEY).await.unwrap();
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    assert_eq!(lock.granted(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_master_is_sent_no_releases_of_locks_that_it_was_not_asked_for() {
     let (masters, redlock) = masters_and_client::<3>();
-    let held = redlock.lock(KEY).await.unwrap();
-    let _ticket = while_silent(&redlock, &masters[2], held.detach(ms(5_000)))
-        .await
-        .unwrap();
-    assert_eq!(having(&masters, &masters[0].get(KEY).unwrap()), 3);
+    masters[0].stall();
+    drop(redlock.lock(KEY).await.unwrap());
+    sleep(ms(200)).await;
+    for _ in 0..100 {
+        let lock = redlock.lock(KEY).await.unwrap();
+        lock.release().await.unwrap();
+    }
+    masters[0].resume();
+    assert!(masters[0].executed() < 5, "{}", masters[0].executed());
+    assert_no_keys(&masters);
 }

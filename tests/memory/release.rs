@@ -166,14 +166,6 @@ async fn a_released_lock_can_be_taken_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_that_was_never_polled_is_sent_all_the_same() {
-    let masters = masters::<3>();
-    let lock = redlock(&masters).lock(KEY).await.unwrap();
-    drop(lock.release());
-    assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
 async fn s05_a_repeated_release_does_not_take_its_own_deletion_for_a_loss() {
     for count in [1, 2, 5] {
         let masters = &masters::<5>()[..count];

@@ -1,13 +1,16 @@
-//! Futures that nobody polls, paused time, several runtimes at once, and threads that end.
+//! Futures that nobody polls, paused time, no runtime or several at once, and threads that end.
 
 use std::cell::RefCell;
+use std::future::Future;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures::FutureExt;
-use redquorum::{Guard, Wait};
+use redquorum::{Guard, LockError, Redlock, Wait};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::cancellation::{held, runtime};
 use crate::helpers::*;
 use crate::support::process::{self, Process};
 use crate::support::runtime::{current_thread, multi_thread};
@@ -151,4 +154,48 @@ fn rounds_end_at_their_limit_in_all_runtimes_at_once() {
             scope.spawn(move || one(number));
         }
     });
+}
+
+#[test]
+fn a_guard_can_be_asked_outside_of_its_runtime() {
+    let runtime = runtime();
+    let lock = runtime.block_on(async {
+        let masters = masters::<3>();
+        delay(&masters, &[0, 0, 1000]);
+        let redlock = builder(&masters).ttl(LONG_TTL).build().unwrap();
+        let lock = redlock.lock(KEY).await.unwrap();
+        sleep(ms(1000)).await;
+        lock
+    });
+    assert_eq!(lock.granted(), 2, "the third grant is on its way back");
+    assert!(lock.is_valid());
+    assert!(lock.ensure(LONG_TTL / 2).is_ok());
+}
+
+#[test]
+fn s17_a_guard_of_one_runtime_can_be_released_in_another() {
+    let (first, masters, lock) = held();
+    let second = runtime();
+    assert_eq!(second.block_on(lock.release()).unwrap().removed, 3);
+    assert_no_keys(&masters);
+    drop(first);
+}
+
+/// Polls a future once, outside of any runtime.
+fn poll<F: Future + Unpin>(future: &mut F) -> Poll<F::Output> {
+    std::pin::Pin::new(future).poll(&mut Context::from_waker(Waker::noop()))
+}
+
+#[test]
+fn outside_of_a_runtime_there_is_an_error_and_no_panic() {
+    let (masters, memory) = masters_and_client::<3>();
+    let urls = ["redis://127.0.0.1:1", "redis://127.0.0.1:2"];
+    let redis = Redlock::builder().masters(urls).build().unwrap();
+    for redlock in [memory, redis] {
+        let mut request = redlock.lock(KEY).into_future();
+        let Poll::Ready(Err(LockError::NoRuntime)) = poll(&mut request) else {
+            panic!("there is no runtime");
+        };
+    }
+    assert_eq!(executed(&masters), [0; 3], "nothing was sent");
 }

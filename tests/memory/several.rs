@@ -1,9 +1,12 @@
 //! The locks of several resources: all or none.
 
-use crate::helpers::*;
+use futures::FutureExt;
 use futures::future::join_all;
-use redquorum::{HoldError, InvalidRequest, LockError, LossReason, MemoryMaster};
+use redquorum::{HoldError, InvalidRequest, LeaseHandle, LockError, LossReason, MemoryMaster};
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::helpers::*;
+use crate::support::time::MINUTE;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -286,4 +289,87 @@ async fn sections_longer_than_the_ttl_do_not_starve_it() {
     }
     let both = redlock.lock_all(["a", "b"]).ttl(ms(2_000)).wait(ms(90_000));
     assert!(both.await.unwrap().is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fencing_token_of_several_locks_is_asked_for_by_resource() {
+    let redlock = redlock(&masters::<1>());
+    // Counters start at the clock, so that of x will be far ahead.
+    drop(redlock.lock("y").fenced().await.unwrap());
+    sleep(MINUTE).await;
+    let both = redlock.lock_all(["x", "y"]).fenced();
+    let section = async |lease: LeaseHandle| {
+        let own = lease.each().map(|each| each.fencing_token());
+        let named = ["x", "y", "z"].map(|name| lease.fencing_token_of(name));
+        assert_eq!(Vec::from_iter(own.chain([None])), named);
+        assert!(named[0].is_some() && named[0] != named[1]);
+        Ok::<_, Error>((lease.fencing_token(), named[0]))
+    };
+    assert_eq!(both.clone().run(section).await.unwrap().0, None);
+    let (unnamed, first) = both.hold(section).await.unwrap().unwrap();
+    assert_eq!(unnamed, first);
+}
+
+/// The request gets one lock at once, and then waits for another. The default TTL is 10 s.
+#[tokio::test(start_paused = true)]
+async fn a_wait_for_further_locks_does_not_use_up_the_smallest_validity() {
+    for min_validity in [0, 5_000, 9_600, 9_850].map(ms) {
+        for busy_for in [10, 100, 350].map(ms) {
+            let masters = masters::<3>();
+            let rival = redlock(&masters).lock("b").await.unwrap();
+            let redlock = builder(&masters).min_validity(min_validity).build();
+            let request = redlock.unwrap().lock_all(["a", "b"]).into_future();
+            let release = async {
+                sleep(busy_for).await;
+                let first_token = masters[0].get("a").unwrap();
+                rival.release().await.unwrap();
+                first_token
+            };
+            let (guards, first_token) = tokio::join!(request, release);
+            let first = &guards.unwrap()[0];
+            let case = format!("{min_validity:?}, busy for {busy_for:?}");
+            assert_eq!(first.token(), first_token, "it started again: {case}");
+            assert!(first.remaining() > min_validity.max(ms(9_400)), "{case}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_minimum_hold_of_several_resources_counts_from_the_last_too() {
+    let (masters, redlock) = masters_and_client::<3>();
+    let taken = redlock.lock("b").await.unwrap();
+    let request = redlock.lock_all(["a", "b"]).min_hold(ms(200));
+    let waiter = tokio::spawn(request.into_future());
+    sleep(ms(300)).await;
+    drop(taken);
+    waiter.await.unwrap().unwrap().release().await.unwrap();
+    for key in ["a", "b"] {
+        assert!(masters[0].expires_in(key) > Some(ms(190)), "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_one_of_several_locks_gives_the_warning() {
+    for count in [1, 2, 64] {
+        let masters = masters::<3>();
+        let names: Vec<_> = (0..count).map(|number| format!("k{number}")).collect();
+        let request = redlock(&masters).lock_all(&names);
+        let guards = request.clone().await.unwrap();
+        guards[count - 1].extend(ms(4_000)).await.unwrap();
+        guards.expiring(ms(2_500)).await;
+        assert_eq!(guards[count - 1].remaining(), ms(2_500));
+        guards.release().await.unwrap();
+
+        let masters = &masters;
+        let last = &names[count - 1];
+        let held = request.finish_on_loss().hold(async |lease| {
+            let mut warning = Box::pin(lease.expiring(ms(2_500)));
+            timeout(ms(30_500), &mut warning).await.unwrap_err();
+            masters.iter().for_each(|master| master.delete(last));
+            let loss = lease.lost().await;
+            assert_matches!(loss, LossReason::Gone { .. });
+            warning.now_or_never()
+        });
+        assert_eq!(held.await.unwrap_err().into_value(), Some(Some(())));
+    }
 }

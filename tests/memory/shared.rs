@@ -2,9 +2,10 @@
 
 use std::collections::HashSet;
 
-use crate::helpers::*;
-use redquorum::{Guard, InvalidRequest, LockError, LossReason, MemoryMaster};
+use redquorum::{Guard, Inspection, InvalidRequest, LockError, LossReason, MemoryMaster};
 use tokio::time::{Instant, sleep};
+
+use crate::helpers::*;
 
 fn is_taken<T>(refused: &Result<T, LockError>) -> bool {
     matches!(refused, Err(LockError::Taken { .. }))
@@ -174,4 +175,24 @@ async fn a_share_has_no_minimum_hold() {
     let refused = request.await.unwrap_err();
     assert_matches!(refused, LockError::Invalid(InvalidRequest::SharedMinHold));
     assert_eq!(executed(&masters), [0; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_who_share_a_lock_are_found() {
+    let masters = masters::<3>();
+    let here = owned_by(&masters, "a");
+    let there = owned_by(&masters, "b");
+    let _shares = (
+        here.lock(KEY).shared().await.unwrap(),
+        there.lock(KEY).shared().await.unwrap(),
+    );
+    let Inspection::Held(holders) = here.inspect(KEY).await else {
+        panic!("it is held");
+    };
+    let mut owners: Vec<_> = holders
+        .into_iter()
+        .filter_map(|holder| holder.owner)
+        .collect();
+    owners.sort();
+    assert_eq!(owners, ["a", "b"]);
 }

@@ -3,7 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{HoldError, LockError, MemoryMaster, Outcome};
+use redquorum::{HoldError, LockError, MemoryMaster};
 use tokio::spawn;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -40,49 +40,6 @@ async fn sections_finish_under_their_locks_and_requests_fail() {
             section.await.unwrap().unwrap();
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_run_finishes_and_its_success_is_recorded() {
-    let masters = masters::<3>();
-    delay(&masters, &[5, 5, 5]);
-    let here = redlock(&masters);
-    let there = redlock(&masters);
-    let run = |redlock: &redquorum::Redlock| {
-        let once = redlock.lock(KEY).once("charge", ms(600_000));
-        once.until_success().run(async |_| {
-            sleep(ms(20_000)).await;
-            Ok::<_, HoldError>(())
-        })
-    };
-    let running = spawn(run(&here));
-    sleep(ms(1_000)).await;
-    here.drain(ms(30_000)).await.unwrap();
-    assert_eq!(running.await.unwrap().unwrap(), Outcome::Ran(()));
-    assert_eq!(run(&there).await.unwrap(), Outcome::AlreadyRan);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_finishes_its_step_and_hands_over() {
-    let masters = masters::<3>();
-    let here = redlock(&masters);
-    let there = redlock(&masters);
-    let leader = here.clone();
-    let leading = spawn(async move {
-        let work = async |_| {
-            leader.shutting_down().await;
-            sleep(ms(2_000)).await;
-        };
-        leader.election(KEY).lead(work).await
-    });
-    sleep(ms(100)).await;
-    let began = Instant::now();
-    let election = there.election(KEY);
-    let (drained, successor) = tokio::join!(here.drain(ms(30_000)), election.campaign());
-    assert!(drained.is_ok() && successor.unwrap().is_valid());
-    // Memory masters wake nobody, and a waiter polls every 250 ms at most.
-    assert!((ms(2_000)..=ms(2_250)).contains(&began.elapsed()));
-    leading.await.unwrap().unwrap();
 }
 
 #[tokio::test(start_paused = true)]

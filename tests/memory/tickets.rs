@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use redquorum::{DetachError, Fault, Guard, HolderState, LockError, MemoryMaster, Retry, Ticket};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::helpers::{
     KEY, assert_backed, assert_no_keys, builder, delay, having, heal, masters, masters_and_client,
     ms, redlock, restart, restart_all,
 };
+use crate::max_pause::{PAUSE, QUARANTINE, limited};
+use crate::outage::while_silent;
 use crate::support::time::HOUR;
 
 const TTL: Duration = Duration::from_secs(60);
@@ -433,4 +435,38 @@ async fn a_resumer_that_has_to_wait_is_told_the_name_of_the_resource() {
         error.is_busy() && error.to_string().contains(KEY),
         "{error}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn s26_a_ticket_waits_for_the_full_quarantine() {
+    let masters = masters::<3>();
+    let redlock = limited(&masters);
+    let guard = redlock.lock(KEY).await.unwrap();
+    let ticket = guard.detach(ms(60_000)).await.unwrap();
+    masters.iter().for_each(MemoryMaster::save);
+    restart_all(&masters);
+    let began = Instant::now();
+    sleep(PAUSE).await;
+    let error = redlock.resume(&ticket).try_once().await.unwrap_err();
+    let LockError::NoQuorum { report, .. } = &error else {
+        panic!("{error}");
+    };
+    let remaining = QUARANTINE - PAUSE;
+    assert_eq!(
+        report.first_fault(),
+        Some(&Fault::Quarantined { remaining })
+    );
+    let _resumed = redlock.resume(&ticket).await.unwrap();
+    assert_eq!(began.elapsed(), QUARANTINE);
+}
+
+/// A master that hangs is still sent the ticket, since nobody repeats that command later.
+#[tokio::test(start_paused = true)]
+async fn a_ticket_reaches_it() {
+    let (masters, redlock) = masters_and_client::<3>();
+    let held = redlock.lock(KEY).await.unwrap();
+    let _ticket = while_silent(&redlock, &masters[2], held.detach(ms(5_000)))
+        .await
+        .unwrap();
+    assert_eq!(having(&masters, &masters[0].get(KEY).unwrap()), 3);
 }

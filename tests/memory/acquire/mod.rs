@@ -1,4 +1,5 @@
 //! Taking a free lock.
 
-mod rounds;
+mod errors;
+pub(crate) mod rounds;
 mod validity;

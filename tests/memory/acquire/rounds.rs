@@ -19,17 +19,6 @@ async fn s02_the_round_is_won_at_the_reply_that_makes_the_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_minority_that_is_stalled_or_down_costs_nothing() {
-    let masters = masters::<5>();
-    masters[0].stall();
-    masters[3].cut_off();
-    let began = Instant::now();
-    let lock = redlock(&masters).lock(KEY).await.unwrap();
-    assert_eq!(began.elapsed(), Duration::ZERO);
-    assert_eq!(lock.granted(), 3);
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_round_is_lost_at_the_reply_that_rules_a_quorum_out() {
     let masters = masters::<5>();
     take_elsewhere(&masters[..3], None);
@@ -91,18 +80,21 @@ async fn a_round_that_takes_longer_than_its_validity_accuses_no_master() {
 }
 
 /// Three masters of which two never grant the lock, and decide after [`ROUND`].
-fn contested() -> [MemoryMaster; 3] {
+pub(crate) fn contested() -> [MemoryMaster; 3] {
     let masters = masters::<3>();
     take_elsewhere(&masters[1..], None);
     delay(&masters, &[0, 5, 5]);
     masters
 }
 
-const ROUND: Duration = Duration::from_millis(10);
+pub(crate) const ROUND: Duration = Duration::from_millis(10);
 
 /// The tokens that the first master saw until the wait was over, and how many attempts
 /// the error tells of.
-async fn tokens_and_attempts(masters: &[MemoryMaster; 3], wait: Duration) -> (usize, u32) {
+pub(crate) async fn tokens_and_attempts(
+    masters: &[MemoryMaster; 3],
+    wait: Duration,
+) -> (usize, u32) {
     let request = redlock(masters).lock(KEY).wait(wait);
     let request = tokio::spawn(request.into_future());
     let mut tokens = HashSet::new();
@@ -122,20 +114,6 @@ async fn s04_every_round_has_a_fresh_token() {
     let (tokens, attempts) = tokens_and_attempts(&masters, ms(1000)).await;
     assert!(attempts > 3);
     assert_eq!(tokens, attempts as usize);
-}
-
-/// It is not given up for another one. In some of these waits, there is one at the end.
-#[tokio::test(start_paused = true)]
-async fn an_attempt_that_is_under_way_when_the_wait_is_over_is_the_last_one() {
-    for wait in 100..200 {
-        let masters = contested();
-        let began = Instant::now();
-        let (tokens, attempts) = tokens_and_attempts(&masters, ms(wait)).await;
-        assert_eq!(tokens, attempts as usize, "in {wait} ms");
-        let late = began.elapsed().saturating_sub(ms(wait));
-        // The attempt, and two reads that explain a foreign value.
-        assert!(late <= 3 * ROUND + ms(2), "{late:?} after {wait} ms");
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -257,44 +235,6 @@ async fn s08_a_late_refusal_after_a_win_is_not_counted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_master_is_sent_no_releases_of_locks_that_it_was_not_asked_for() {
-    let (masters, redlock) = masters_and_client::<3>();
-    masters[0].stall();
-    drop(redlock.lock(KEY).await.unwrap());
-    sleep(ms(200)).await;
-    for _ in 0..100 {
-        let lock = redlock.lock(KEY).await.unwrap();
-        lock.release().await.unwrap();
-    }
-    masters[0].resume();
-    assert!(masters[0].executed() < 5, "{}", masters[0].executed());
-    assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_holder_whose_other_master_is_down_is_no_tie() {
-    let masters = masters::<3>();
-    take_elsewhere(&masters[..2], None);
-    masters[1].kill();
-    let refused = redlock(&masters).lock(KEY).try_once().await;
-    assert_matches!(refused, Err(LockError::Taken { .. }));
-    assert_eq!(masters[2].executed(), 2, "one attempt, and its release");
-}
-
-#[tokio::test(start_paused = true)]
-async fn one_refusal_beside_two_hung_masters_is_not_busy() {
-    let masters = masters::<3>();
-    let _holder = redlock(&masters).lock(KEY).await.unwrap();
-    let other = redlock(&masters);
-    masters[2].stall();
-    drop(other.lock("finds it silent").await.unwrap());
-    sleep(ms(1_000)).await;
-    masters[1].stall();
-    let error = other.lock(KEY).wait(ms(1_500)).await.unwrap_err();
-    assert!(!error.is_busy(), "{error}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_key_that_a_dead_client_left_on_a_minority_does_not_block() {
     let masters = masters::<5>();
     masters[0].set(KEY, "dead", Some(ms(86_400_000)));
@@ -305,36 +245,4 @@ async fn a_key_that_a_dead_client_left_on_a_minority_does_not_block() {
     assert_eq!(lock.granted(), 3);
     assert_eq!(lock.release().await.unwrap().removed, 3);
     assert_eq!(having(&masters, "dead"), 2);
-}
-
-#[tokio::test(start_paused = true)]
-async fn three_of_five_masters_gone_is_said_at_once_and_by_name() {
-    let masters = masters::<5>();
-    for gone in [0, 2, 4] {
-        masters[gone].cut_off();
-    }
-    let began = Instant::now();
-    let refused = redlock(&masters).lock(KEY).try_once().await.unwrap_err();
-    assert_eq!(began.elapsed(), Duration::ZERO);
-    assert_matches!(refused, LockError::NoQuorum { needed: 3, .. });
-    let text = refused.to_string();
-    assert_contains!(text, "cut off [m1, m3, m5]");
-    let report = refused.report().unwrap();
-    assert_eq!(report.count(Vote::Absent), 3);
-    assert_matches!(report.first_fault(), Some(Fault::Unreachable { .. }));
-    assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
-async fn taken_is_told_from_no_quorum() {
-    let masters = masters::<5>();
-    masters[0].cut_off();
-    masters[1].cut_off();
-    take_elsewhere(&masters[2..3], None);
-    let redlock = redlock(&masters);
-    let refused = redlock.lock(KEY).try_once().await.unwrap_err();
-    assert_matches!(refused, LockError::Taken { .. });
-    masters[2].cut_off();
-    let refused = redlock.lock(KEY).try_once().await.unwrap_err();
-    assert_matches!(refused, LockError::NoQuorum { .. });
 }

@@ -1,9 +1,8 @@
-//! How long a lock that was just taken may be relied on (S2), and which locks
-//! can't be asked for (S15).
+//! How long a lock that was just taken may be relied on (S2).
 
 use std::time::Duration;
 
-use redquorum::{ExtendError, InvalidRequest, LeaseTooShort, LockError, Wait};
+use redquorum::{LeaseTooShort, LockError, Wait};
 use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
@@ -59,30 +58,6 @@ async fn s02_no_success_with_the_smallest_validity_or_less() {
     }
 }
 
-/// The request gets one lock at once, and then waits for another. The default TTL is 10 s.
-#[tokio::test(start_paused = true)]
-async fn a_wait_for_further_locks_does_not_use_up_the_smallest_validity() {
-    for min_validity in [0, 5_000, 9_600, 9_850].map(ms) {
-        for busy_for in [10, 100, 350].map(ms) {
-            let masters = masters::<3>();
-            let rival = redlock(&masters).lock("b").await.unwrap();
-            let redlock = builder(&masters).min_validity(min_validity).build();
-            let request = redlock.unwrap().lock_all(["a", "b"]).into_future();
-            let release = async {
-                sleep(busy_for).await;
-                let first_token = masters[0].get("a").unwrap();
-                rival.release().await.unwrap();
-                first_token
-            };
-            let (guards, first_token) = tokio::join!(request, release);
-            let first = &guards.unwrap()[0];
-            let case = format!("{min_validity:?}, busy for {busy_for:?}");
-            assert_eq!(first.token(), first_token, "it started again: {case}");
-            assert!(first.remaining() > min_validity.max(ms(9_400)), "{case}");
-        }
-    }
-}
-
 /// A minimum hold also waits for the slow masters, and `some_of` for the release of its turnstile.
 #[tokio::test(start_paused = true)]
 async fn optional_waits_do_not_use_up_the_smallest_validity() {
@@ -100,50 +75,6 @@ async fn optional_waits_do_not_use_up_the_smallest_validity() {
         let held = held.unwrap_or_else(|error| panic!("{kind:?}: {error}"));
         assert!(held.lease().remaining() > min_validity, "{kind:?}");
     }
-}
-
-/// A job waits for a hung master when it reads its marker, and for a quorum when it commits it.
-#[tokio::test(start_paused = true)]
-async fn s02_a_job_starts_with_the_smallest_validity_whenever_masters_hang() {
-    for kind in Kind::ALL.into_iter().filter(|kind| kind.is_once()) {
-        for (hung, after) in [1, 2]
-            .into_iter()
-            .flat_map(|hung| (0..10).map(move |at| (hung, ms(at))))
-        {
-            let masters = masters::<3>();
-            delay(&masters, &[1; 3]);
-            let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
-            let request = kind.call(&redlock, KEY).acquire(Wait::No);
-            let request =
-                tokio::spawn(async { request.await.map(|held| held.lease().remaining()) });
-            sleep(after).await;
-            masters[..hung].iter().for_each(|master| master.stall());
-            let case = format!("{kind:?}, {hung} hang after {after:?}");
-            match request.await.unwrap() {
-                Ok(left) => assert!(left > ms(9_500), "{case}: {left:?}"),
-                Err(error) => assert_eq!(hung, 2, "{case}: {error}"),
-            }
-        }
-    }
-}
-
-/// Another request may already have skipped the job, so a refusal would leave it undone.
-#[tokio::test(start_paused = true)]
-async fn a_late_timer_does_not_refuse_a_job_whose_commit_is_unconfirmed() {
-    let masters = masters::<1>();
-    delay(&masters, &[1]);
-    let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
-    let request = tokio::spawn(Kind::Once.call(&redlock, KEY).acquire(Wait::No));
-    // The lock, the read and the pending marker have been answered.
-    sleep(ms(6)).await;
-    tokio::task::yield_now().await;
-    masters[0].stall();
-    while !request.is_finished() {
-        tokio::time::advance(ms(100)).await;
-        tokio::task::yield_now().await;
-    }
-    let held = request.await.unwrap().unwrap();
-    assert!(held.lease().remaining() > ms(9_500));
 }
 
 #[tokio::test(start_paused = true)]
@@ -225,64 +156,6 @@ async fn s02_ensure_compares_with_what_is_left() {
     );
     sleep(ms(80)).await;
     assert!(lock.ensure(Duration::ZERO).is_err(), "it has ended");
-}
-
-const TOO_LONG: Duration = Duration::from_millis(i64::MAX as u64 / 2 + 1);
-
-#[tokio::test(start_paused = true)]
-async fn s15_a_ttl_that_cannot_be_had_is_refused_before_anything_is_sent() {
-    let (masters, redlock) = masters_and_client::<3>();
-    for ttl in [
-        Duration::ZERO,
-        Duration::from_micros(999),
-        ms(1),
-        ms(2),
-        TOO_LONG,
-        Duration::MAX,
-    ] {
-        let began = Instant::now();
-        let refused = redlock.lock(KEY).ttl(ttl).await.unwrap_err();
-        assert!(
-            matches!(refused, LockError::Invalid(InvalidRequest::Time(_))),
-            "{ttl:?}: {refused}"
-        );
-        assert_eq!(began.elapsed(), Duration::ZERO, "it did not wait");
-    }
-    assert_eq!(executed(&masters), [0; 3]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn s15_the_shortest_and_the_longest_ttl_can_be_had() {
-    let redlock = redlock(&masters::<3>());
-    for ttl in [ms(3), TOO_LONG - ms(1)] {
-        let lock = redlock.lock(KEY).ttl(ttl).try_once().await.unwrap();
-        assert!(lock.is_valid());
-        lock.release().await.unwrap();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s15_a_ttl_of_the_smallest_validity_is_refused_before_anything_is_sent() {
-    let masters = masters::<3>();
-    let redlock = builder(&masters).min_validity(ms(97)).build().unwrap();
-    let refused = redlock.lock(KEY).ttl(ms(100)).await.unwrap_err();
-    assert_matches!(refused, LockError::Invalid(_));
-    assert_eq!(executed(&masters), [0; 3]);
-    let longer = redlock.lock(KEY).ttl(ms(101)).wait(Wait::No).await;
-    assert!(longer.is_ok());
-}
-
-#[tokio::test(start_paused = true)]
-async fn s15_an_extension_that_cannot_be_had_is_refused_and_the_lease_stands() {
-    let masters = masters::<3>();
-    let lock = redlock(&masters).lock(KEY).ttl(ms(100)).await.unwrap();
-    for ttl in [Duration::ZERO, Duration::from_micros(999), ms(2), TOO_LONG] {
-        let refused = lock.extend(ttl).await.unwrap_err();
-        assert_matches!(refused, ExtendError::Invalid(_));
-    }
-    assert_eq!(executed(&masters), [1; 3], "the lock alone was sent");
-    assert_eq!(lock.remaining(), ms(97));
-    assert_eq!(having(&masters, lock.token()), 3);
 }
 
 #[tokio::test(start_paused = true)]

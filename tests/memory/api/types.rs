@@ -134,12 +134,3 @@ async fn all_guards_have_the_same_methods() {
         election.campaign()
     );
 }
-
-#[test]
-fn clients_can_be_made_without_depending_on_the_redis_crate() {
-    let client = redquorum::redis::Client::open("redis://127.0.0.1:1").unwrap();
-    let redlock = redquorum::Redlock::builder()
-        .redis_clients([client])
-        .build();
-    assert_eq!(redlock.unwrap().addresses().count(), 1);
-}

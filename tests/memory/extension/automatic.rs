@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use redquorum::{Guard, LossReason, MemoryMaster, Request};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::helpers::*;
 use crate::support::time::{HOUR, SECOND};
 
-fn kept(masters: &[MemoryMaster], ttl: Duration) -> Request {
+pub(crate) fn kept(masters: &[MemoryMaster], ttl: Duration) -> Request {
     redlock(masters).lock(KEY).ttl(ttl).auto_extend()
 }
 
@@ -18,7 +18,7 @@ pub(crate) async fn keep(masters: &[MemoryMaster], ttl: Duration) -> Guard {
 }
 
 /// How many commands the first master executes in this time.
-async fn executed_in(masters: &[MemoryMaster], time: Duration) -> usize {
+pub(crate) async fn executed_in(masters: &[MemoryMaster], time: Duration) -> usize {
     let before = masters[0].executed();
     sleep(time).await;
     masters[0].executed() - before
@@ -163,22 +163,6 @@ async fn s12_renewal_stops_when_the_guard_is_released_or_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s12_renewal_stops_when_the_task_that_owns_the_guard_is_aborted() {
-    let masters = masters::<3>();
-    let request = kept(&masters, SECOND);
-    let owner = tokio::spawn(async move {
-        let _lock = request.await.unwrap();
-        std::future::pending::<()>().await;
-    });
-    sleep(5 * SECOND).await;
-    assert!(masters[0].get(KEY).is_some());
-    owner.abort();
-    sleep(ms(1)).await;
-    assert_no_keys(&masters);
-    assert_eq!(executed_in(&masters, HOUR).await, 0);
-}
-
-#[tokio::test(start_paused = true)]
 async fn s12_renewal_stops_at_a_loss() {
     let masters = masters::<3>();
     let lock = keep(&masters, SECOND).await;
@@ -187,19 +171,6 @@ async fn s12_renewal_stops_at_a_loss() {
     assert_matches!(lock.loss(), Some(LossReason::Gone { .. }));
     assert_no_keys(&masters);
     assert_eq!(executed_in(&masters, HOUR).await, 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn s12_an_interrupted_acquisition_renews_nothing() {
-    for after in 0..12 {
-        let masters = masters::<3>();
-        delay(&masters, &[5, 5, 5]);
-        let taken = timeout(ms(after), kept(&masters, SECOND).into_future()).await;
-        drop(taken);
-        sleep(ms(100)).await;
-        assert_no_keys(&masters);
-        assert_eq!(executed_in(&masters, HOUR).await, 0);
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -44,18 +44,6 @@ async fn s12_each_kind_is_kept_while_it_beats_and_lost_within_timeout_and_ttl() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn s12_a_leader_that_hangs_is_replaced() {
-    let masters = masters::<3>();
-    let election = || redlock(&masters).election(KEY).heartbeat(ms(5_000));
-    let first = election().campaign().await.unwrap();
-    let began = Instant::now();
-    let second = election().campaign().await.unwrap();
-    assert!(began.elapsed() < ms(5_000) + TTL);
-    assert_eq!(first.loss(), Some(LossReason::MissedHeartbeat));
-    assert!(second.term() > first.term());
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_late_beat_resumes_the_extension_at_once() {
     for count in [1, 2, 100] {
         let masters = masters::<3>();

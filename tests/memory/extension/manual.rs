@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use redquorum::{ExtendError, MemoryMaster, ReleaseError, Vote};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
+use crate::config::settings::TOO_LONG;
 use crate::helpers::*;
 
 #[track_caller]
@@ -231,51 +232,6 @@ async fn s10_an_extension_that_waits_behind_a_loss_is_lost_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s10_a_cancelled_extension_leaves_the_lease_and_the_next_can_run() {
-    // At 10 ms the time-out and the answers come in the same moment.
-    for after in (0..12).filter(|after| *after != 10) {
-        let masters = masters::<3>();
-        let lock = hold(&masters, ms(1000)).await;
-        delay(&masters, &[5, 5, 5]);
-        let cancelled = timeout(ms(after), lock.extend(ms(9000))).await;
-        assert_eq!(cancelled.is_err(), after < 10, "after {after} ms");
-        if cancelled.is_err() {
-            assert_eq!(lock.remaining(), ms(988 - after));
-        }
-        assert_eq!(lock.extend(ms(1000)).await.unwrap(), ms(978));
-        heal(&masters).await;
-        assert_backed(&lock, &masters);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s10_a_cancelled_shorter_extension_leaves_the_lease() {
-    for after in 1..10 {
-        let masters = masters::<3>();
-        let lock = hold(&masters, ms(1000)).await;
-        delay(&masters, &[5, 5, 5]);
-        assert!(timeout(ms(after), lock.extend(ms(100))).await.is_err());
-        assert_eq!(lock.remaining(), ms(988 - after));
-        sleep(ms(900)).await;
-        assert_backed(&lock, &masters);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s10_a_release_comes_after_an_extension_that_was_cancelled() {
-    for after in 0..12 {
-        let masters = masters::<3>();
-        let lock = hold(&masters, ms(1000)).await;
-        delay(&masters, &[5, 10, 20]);
-        let _ = timeout(ms(after), lock.extend(ms(60_000))).await;
-        let released = lock.release().await.unwrap();
-        assert!(released.removed >= 2);
-        sleep(ms(200)).await;
-        assert_no_keys(&masters);
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn s10_a_release_after_an_undecided_extension_leaves_nothing() {
     for lose in [MemoryMaster::lose_requests, MemoryMaster::lose_replies] {
         let masters = masters::<3>();
@@ -370,4 +326,17 @@ async fn s05_an_extension_that_was_not_answered_is_no_vote_and_releases_nothing(
             assert_no_keys(&masters);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s15_an_extension_that_cannot_be_had_is_refused_and_the_lease_stands() {
+    let masters = masters::<3>();
+    let lock = redlock(&masters).lock(KEY).ttl(ms(100)).await.unwrap();
+    for ttl in [Duration::ZERO, Duration::from_micros(999), ms(2), TOO_LONG] {
+        let refused = lock.extend(ttl).await.unwrap_err();
+        assert_matches!(refused, ExtendError::Invalid(_));
+    }
+    assert_eq!(executed(&masters), [1; 3], "the lock alone was sent");
+    assert_eq!(lock.remaining(), ms(97));
+    assert_eq!(having(&masters, lock.token()), 3);
 }

@@ -1,6 +1,6 @@
 //! Extending a held lock.
 
-mod automatic;
+pub(crate) mod automatic;
 mod heartbeat;
 mod manual;
 mod repair;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use crate::support::kind::Kind;
 use futures::future::join_all;
-use redquorum::{LeaseTooShort, LossReason, MemoryMaster, Wait, blocking};
+use redquorum::{LeaseTooShort, LossReason, MemoryMaster, Wait};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::helpers::{
     KEY, assert_backed, assert_no_keys, delay, executed, masters, masters_and_client, ms, redlock,
 };
+use crate::support::kind::Kind;
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -112,14 +112,4 @@ async fn it_waits_through_an_outage_until_the_lease_ends() {
     let refused = timeout(TTL, guard.reserve(wanted)).await.unwrap();
     assert_eq!(refused, Err(LeaseTooShort { remaining, wanted }));
     assert!(!refused.unwrap_err().to_string().contains("TTL"));
-}
-
-#[test]
-fn it_works_in_a_section_that_is_not_async() {
-    let masters = masters::<3>();
-    let held = blocking::hold(redlock(&masters).lock(KEY), |lease| {
-        blocking::block_on(lease.expiring(ms(8_000)));
-        blocking::block_on(lease.reserve(ms(8_000)))
-    });
-    assert_eq!(held.unwrap(), Ok(()));
 }

@@ -1,28 +1,10 @@
 //! `expiring`: the warning before a lease ends.
 
 use futures::FutureExt;
-use redquorum::{LossReason, MemoryMaster};
+use redquorum::MemoryMaster;
 use tokio::time::{advance, sleep, timeout};
 
 use crate::helpers::{KEY, delay, heal, masters, ms, redlock};
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_is_cut_off_is_warned_by_the_margin() {
-    for cut_off in [MemoryMaster::stall, MemoryMaster::kill] {
-        let masters = masters::<3>();
-        delay(&masters, &[1, 5, 20]);
-        let leader = redlock(&masters).election(KEY).campaign().await.unwrap();
-        let mut warning = Box::pin(leader.expiring(ms(5_000)));
-        timeout(ms(600_000), &mut warning).await.unwrap_err();
-        masters[..2].iter().for_each(cut_off);
-        warning.await;
-        assert_eq!(leader.remaining(), ms(5_000));
-        leader.expiring(ms(1_000)).await;
-        assert_eq!((leader.remaining(), leader.loss()), (ms(1_000), None));
-        leader.expiring(ms(0)).await;
-        assert_eq!(leader.loss(), Some(LossReason::Expired));
-    }
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_third_of_any_ttl_is_never_reached_while_extensions_succeed() {
@@ -79,32 +61,6 @@ async fn it_follows_extensions_by_hand_and_is_ready_at_the_release() {
     sleep(ms(10)).await;
     drop(guard);
     timeout(ms(1), warning).await.unwrap().unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn any_one_of_several_locks_gives_the_warning() {
-    for count in [1, 2, 64] {
-        let masters = masters::<3>();
-        let names: Vec<_> = (0..count).map(|number| format!("k{number}")).collect();
-        let request = redlock(&masters).lock_all(&names);
-        let guards = request.clone().await.unwrap();
-        guards[count - 1].extend(ms(4_000)).await.unwrap();
-        guards.expiring(ms(2_500)).await;
-        assert_eq!(guards[count - 1].remaining(), ms(2_500));
-        guards.release().await.unwrap();
-
-        let masters = &masters;
-        let last = &names[count - 1];
-        let held = request.finish_on_loss().hold(async |lease| {
-            let mut warning = Box::pin(lease.expiring(ms(2_500)));
-            timeout(ms(30_500), &mut warning).await.unwrap_err();
-            masters.iter().for_each(|master| master.delete(last));
-            let loss = lease.lost().await;
-            assert_matches!(loss, LossReason::Gone { .. });
-            warning.now_or_never()
-        });
-        assert_eq!(held.await.unwrap_err().into_value(), Some(Some(())));
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
 //! Jobs that must not repeat.
 
-mod deprecated;
+mod deprecated_once_per;
 mod runs;

@@ -8,10 +8,13 @@ use futures::future::join_all;
 use redquorum::{
     HoldError, InvalidRequest, LockError, LossReason, MemoryMaster, Once, Outcome, Redlock, Wait,
 };
+use tokio::spawn;
 use tokio::time::{sleep, timeout};
 
-use crate::helpers::{Error, KEY, delay, executed, heal, masters, masters_and_client, ms, redlock};
-use crate::support::kind::DAY;
+use crate::helpers::{
+    Error, KEY, builder, delay, executed, heal, masters, masters_and_client, ms, redlock,
+};
+use crate::support::kind::{DAY, Kind};
 
 const MARKER: &str = "{orders:42}:once:charge:run";
 
@@ -443,4 +446,68 @@ async fn the_future_of_a_job_is_little_larger_than_that_of_a_lock() {
         of_jobs.iter().all(|size| *size <= of_lock * 5 / 4),
         "{of_jobs:?} bytes, and {of_lock} for a lock"
     );
+}
+
+/// A job waits for a hung master when it reads its marker, and for a quorum when it commits it.
+#[tokio::test(start_paused = true)]
+async fn s02_a_job_starts_with_the_smallest_validity_whenever_masters_hang() {
+    for kind in Kind::ALL.into_iter().filter(|kind| kind.is_once()) {
+        for (hung, after) in [1, 2]
+            .into_iter()
+            .flat_map(|hung| (0..10).map(move |at| (hung, ms(at))))
+        {
+            let masters = masters::<3>();
+            delay(&masters, &[1; 3]);
+            let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
+            let request = kind.call(&redlock, KEY).acquire(Wait::No);
+            let request =
+                tokio::spawn(async { request.await.map(|held| held.lease().remaining()) });
+            sleep(after).await;
+            masters[..hung].iter().for_each(|master| master.stall());
+            let case = format!("{kind:?}, {hung} hang after {after:?}");
+            match request.await.unwrap() {
+                Ok(left) => assert!(left > ms(9_500), "{case}: {left:?}"),
+                Err(error) => assert_eq!(hung, 2, "{case}: {error}"),
+            }
+        }
+    }
+}
+
+/// Another request may already have skipped the job, so a refusal would leave it undone.
+#[tokio::test(start_paused = true)]
+async fn a_late_timer_does_not_refuse_a_job_whose_commit_is_unconfirmed() {
+    let masters = masters::<1>();
+    delay(&masters, &[1]);
+    let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
+    let request = tokio::spawn(Kind::Once.call(&redlock, KEY).acquire(Wait::No));
+    // The lock, the read and the pending marker have been answered.
+    sleep(ms(6)).await;
+    tokio::task::yield_now().await;
+    masters[0].stall();
+    while !request.is_finished() {
+        tokio::time::advance(ms(100)).await;
+        tokio::task::yield_now().await;
+    }
+    let held = request.await.unwrap().unwrap();
+    assert!(held.lease().remaining() > ms(9_500));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_finishes_and_its_success_is_recorded() {
+    let masters = masters::<3>();
+    delay(&masters, &[5, 5, 5]);
+    let here = redlock(&masters);
+    let there = redlock(&masters);
+    let run = |redlock: &redquorum::Redlock| {
+        let once = redlock.lock(KEY).once("charge", ms(600_000));
+        once.until_success().run(async |_| {
+            sleep(ms(20_000)).await;
+            Ok::<_, HoldError>(())
+        })
+    };
+    let running = spawn(run(&here));
+    sleep(ms(1_000)).await;
+    here.drain(ms(30_000)).await.unwrap();
+    assert_eq!(running.await.unwrap().unwrap(), Outcome::Ran(()));
+    assert_eq!(run(&there).await.unwrap(), Outcome::AlreadyRan);
 }

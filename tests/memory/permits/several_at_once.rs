@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::helpers::*;
 use futures::future::join_all;
 use redquorum::{
     Guard, HoldError, InvalidRequest, LockError, LockKind, MemoryMaster, Permits, Redlock, Request,
@@ -11,6 +10,8 @@ use redquorum::{
 };
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::helpers::*;
 
 const TURNSTILE: &str = "{gpu}:permit:turnstile";
 const TTL: Duration = Duration::from_secs(10);
@@ -353,20 +354,6 @@ async fn a_minimum_hold_counts_from_the_last_permit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_minimum_hold_of_several_resources_counts_from_the_last_too() {
-    let (masters, redlock) = masters_and_client::<3>();
-    let taken = redlock.lock("b").await.unwrap();
-    let request = redlock.lock_all(["a", "b"]).min_hold(ms(200));
-    let waiter = tokio::spawn(request.into_future());
-    sleep(ms(300)).await;
-    drop(taken);
-    waiter.await.unwrap().unwrap().release().await.unwrap();
-    for key in ["a", "b"] {
-        assert!(masters[0].expires_in(key) > Some(ms(190)), "{key}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_loss_of_one_permit_ends_the_section() {
     let masters = masters::<3>();
     let request = redlock(&masters).lock("gpu").some_of(2, 4);
@@ -425,4 +412,18 @@ async fn the_turnstile_is_under_the_prefix_and_is_not_listed_as_a_permit() {
         assert_eq!(numbers, [Some(0), Some(1)]);
     }
     drop(redlock.lock("gpu").try_once().await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_for_several_permits_do_not_name_the_waiter_ahead() {
+    let masters = masters::<3>();
+    let request = |owner| {
+        let redlock = builder(&masters).owner(owner).build().unwrap();
+        redlock.lock(KEY).some_of(2, 2)
+    };
+    let _held = request("holder").await.unwrap();
+    let _ahead = tokio::spawn(request("waiter").into_future());
+    tokio::time::sleep(ms(10)).await;
+    let error = request("last").wait(ms(200)).await.unwrap_err().to_string();
+    assert_contains!(error, "held by holder");
 }

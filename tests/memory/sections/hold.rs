@@ -4,24 +4,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::helpers::*;
-use crate::support::time::SECOND;
 use futures::FutureExt;
 use redquorum::{HoldError, LeaseHandle, LockError, LossReason, MemoryMaster, Request};
 use tokio::time::{Instant, sleep, timeout};
 
-fn request(masters: &[MemoryMaster]) -> Request {
+use crate::helpers::*;
+use crate::support::time::SECOND;
+
+pub(crate) fn request(masters: &[MemoryMaster]) -> Request {
     redlock(masters).lock(KEY).ttl(SECOND)
 }
 
 /// Says, when it is dropped, whether the lock was still on the masters.
-struct Section {
+pub(crate) struct Section {
     masters: Vec<MemoryMaster>,
     held_when_dropped: Arc<AtomicBool>,
 }
 
 impl Section {
-    fn new(masters: &[MemoryMaster]) -> (Self, Arc<AtomicBool>) {
+    pub(crate) fn new(masters: &[MemoryMaster]) -> (Self, Arc<AtomicBool>) {
         let held_when_dropped = Arc::new(AtomicBool::new(false));
         let section = Self {
             masters: masters.to_vec(),
@@ -87,35 +88,6 @@ async fn a_panic_goes_on_and_the_lock_is_released() {
     assert!(panicked.is_err());
     sleep(ms(1)).await;
     assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
-async fn s17_a_cancelled_section_is_dropped_and_then_the_lock_is_released() {
-    let masters = masters::<3>();
-    let (section, held) = Section::new(&masters);
-    let running = request(&masters).hold(|_| async move {
-        let _section = section;
-        std::future::pending::<()>().await;
-    });
-    assert!(timeout(5 * SECOND, running).await.is_err());
-    assert!(
-        held.load(Ordering::SeqCst),
-        "released before it was dropped"
-    );
-    sleep(ms(1)).await;
-    assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
-async fn s17_a_request_that_is_cancelled_at_any_time_leaves_nothing() {
-    for after in 0..40 {
-        let masters = masters::<3>();
-        delay(&masters, &[5, 5, 5]);
-        let section = request(&masters).hold(|_| sleep(ms(15)));
-        let _ = timeout(ms(after), section).await;
-        sleep(ms(100)).await;
-        assert_no_keys(&masters);
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,5 @@
 //! Work that runs under a lock.
 
 mod frameworks;
-mod hold;
+pub(crate) mod hold;
 mod run;

@@ -1,13 +1,11 @@
-//! Sections that return a `Result`, that outlive their caller, or that are not async.
+//! `run` and `run_spawned`: sections that return a `Result`, or that outlive their caller.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
 
-use redquorum::blocking::{self, block_on};
-use redquorum::{HoldError, LeaseHandle, MemoryMaster, Outcome, Retry, Wait};
+use redquorum::{HoldError, LeaseHandle, MemoryMaster, Outcome};
 use tokio::time::{sleep, timeout};
 
 use crate::helpers::{Error, KEY, assert_no_keys, masters, ms, redlock};
@@ -41,32 +39,6 @@ async fn a_loss_is_an_error_unless_the_section_has_its_own() {
             Err(Error::Declined) => assert!(fails),
             Err(Error::Lock(HoldError::Lost { value, .. })) => assert!(!fails && value.is_some()),
             other => panic!("{other:?}"),
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn busy_differs_from_broken_however_a_request_waits() {
-    for is_broken in [false, true] {
-        let masters = masters::<3>();
-        let _holder = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
-        masters
-            .iter()
-            .filter(|_| is_broken)
-            .for_each(MemoryMaster::kill);
-        let request = redlock(&masters).lock(KEY);
-        for request in [
-            request.clone(),
-            request.clone().wait(Wait::No),
-            request.clone().wait(Duration::ZERO),
-            request.clone().wait(ms(1)),
-            request.retry(Retry::default().attempts(2)),
-        ] {
-            assert_eq!(request.clone().await.unwrap_err().is_busy(), !is_broken);
-            assert_eq!(
-                request.hold(async |_| ()).await.unwrap_err().is_busy(),
-                !is_broken
-            );
         }
     }
 }
@@ -125,64 +97,4 @@ async fn the_panic_of_a_spawned_section_reaches_its_caller_and_frees_the_lock() 
     let panic = caller.await.unwrap_err().into_panic();
     assert_eq!(panic.downcast_ref(), Some(&"in the section"));
     assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_fencing_token_of_several_locks_is_asked_for_by_resource() {
-    let redlock = redlock(&masters::<1>());
-    // Counters start at the clock, so that of x will be far ahead.
-    drop(redlock.lock("y").fenced().await.unwrap());
-    sleep(MINUTE).await;
-    let both = redlock.lock_all(["x", "y"]).fenced();
-    let section = async |lease: LeaseHandle| {
-        let own = lease.each().map(|each| each.fencing_token());
-        let named = ["x", "y", "z"].map(|name| lease.fencing_token_of(name));
-        assert_eq!(Vec::from_iter(own.chain([None])), named);
-        assert!(named[0].is_some() && named[0] != named[1]);
-        Ok::<_, Error>((lease.fencing_token(), named[0]))
-    };
-    assert_eq!(both.clone().run(section).await.unwrap().0, None);
-    let (unnamed, first) = both.hold(section).await.unwrap().unwrap();
-    assert_eq!(unnamed, first);
-}
-
-#[test]
-fn a_blocking_section_can_wait_for_other_locks() {
-    let masters = masters::<3>();
-    masters[0].delay(ms(1));
-    let redlock = redlock(&masters);
-    let nested = blocking::run(redlock.lock("outer"), |outer| {
-        // More operations than tokio's budget for one poll.
-        for _ in 0..200 {
-            block_on(block_on(redlock.lock("inner")).unwrap().release()).unwrap();
-        }
-        block_on(sleep(ms(1)));
-        blocking::hold(redlock.lock("inner"), |inner| {
-            outer.is_valid() && inner.is_valid()
-        })
-        .map_err(anyhow::Error::from)
-    });
-    assert!(nested.unwrap());
-    let refused = blocking::run(redlock.lock("outer"), |_| Err::<(), _>(Error::Declined));
-    assert_matches!(refused, Err(Error::Declined));
-}
-
-#[test]
-fn a_blocking_section_can_use_what_blocks_on_tokio() {
-    let own = tokio::runtime::Builder::new_current_thread()
-        .build()
-        .unwrap();
-    let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
-    let sent = blocking::hold(redlock(&masters::<1>()).lock(KEY), |_| {
-        sender.blocking_send(own.block_on(async { 7 }))
-    });
-    sent.unwrap().unwrap();
-    assert_eq!(receiver.try_recv(), Ok(7));
-}
-
-#[test]
-fn a_task_of_a_blocking_program_does_not_run_on_the_thread_that_extends_locks() {
-    let thread = async |_| Ok::<_, Error>(std::thread::current().name().map(str::to_owned));
-    let name = block_on(redlock(&masters::<1>()).lock(KEY).run_spawned(thread));
-    assert_eq!(name.unwrap().unwrap(), "redquorum-guest");
 }

@@ -236,3 +236,14 @@ async fn the_bound_of_the_pauses_doubles_up_to_the_cap() {
         assert!(longest > bound / 2, "pause {n}: {longest} ms");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_is_had_as_soon_as_a_pause_after_it_is_free() {
+    let masters = masters::<3>();
+    take_elsewhere(&masters, Some(ms(2000)));
+    let began = Instant::now();
+    let lock = redlock(&masters).lock(KEY).await.unwrap();
+    assert!(began.elapsed() >= ms(2000));
+    assert!(began.elapsed() <= ms(2000 + 251), "{:?}", began.elapsed());
+    assert!(lock.is_valid());
+}

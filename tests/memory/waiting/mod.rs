@@ -1,5 +1,5 @@
 //! Waiting for a busy lock.
 
 mod backoff;
-mod limits;
+mod giving_up;
 mod same_process;

@@ -1,10 +1,11 @@
-//! Waiting for a lock, giving up, and saying why.
+//! When a request gives up waiting, and what its error says of the wait.
 
 use std::time::Duration;
 
 use redquorum::{LockError, MemoryMaster, Retry, Vote, Wait};
 use tokio::time::{Instant, sleep};
 
+use crate::acquire::rounds::{ROUND, contested, tokens_and_attempts};
 use crate::helpers::*;
 
 #[tokio::test(start_paused = true)]
@@ -80,17 +81,6 @@ async fn a_wait_that_is_over_says_what_the_last_attempt_came_to() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_is_had_as_soon_as_a_pause_after_it_is_free() {
-    let masters = masters::<3>();
-    take_elsewhere(&masters, Some(ms(2000)));
-    let began = Instant::now();
-    let lock = redlock(&masters).lock(KEY).await.unwrap();
-    assert!(began.elapsed() >= ms(2000));
-    assert!(began.elapsed() <= ms(2000 + 251), "{:?}", began.elapsed());
-    assert!(lock.is_valid());
-}
-
-#[tokio::test(start_paused = true)]
 async fn waiting_for_ever_outlasts_another_owner_and_a_time_without_masters() {
     let masters = masters::<3>();
     let long = Duration::from_secs(300);
@@ -126,13 +116,16 @@ async fn attempts_are_counted_with_the_first() {
     }
 }
 
+/// It is not given up for another one. In some of these waits, there is one at the end.
 #[tokio::test(start_paused = true)]
-async fn a_resource_is_shown_in_errors_and_cut_if_it_is_long() {
-    let masters = masters::<3>();
-    masters.iter().for_each(MemoryMaster::cut_off);
-    let redlock = redlock(&masters);
-    let refused = redlock.lock(KEY).try_once().await.unwrap_err();
-    assert_contains!(refused, KEY);
-    let refused = redlock.lock(vec![b'x'; 8 * 1024]).try_once().await;
-    assert!(refused.unwrap_err().to_string().len() < 1000);
+async fn an_attempt_that_is_under_way_when_the_wait_is_over_is_the_last_one() {
+    for wait in 100..200 {
+        let masters = contested();
+        let began = Instant::now();
+        let (tokens, attempts) = tokens_and_attempts(&masters, ms(wait)).await;
+        assert_eq!(tokens, attempts as usize, "in {wait} ms");
+        let late = began.elapsed().saturating_sub(ms(wait));
+        // The attempt, and two reads that explain a foreign value.
+        assert!(late <= 3 * ROUND + ms(2), "{late:?} after {wait} ms");
+    }
 }
