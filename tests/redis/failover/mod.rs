@@ -1,7 +1,7 @@
 //! Sentinel, Cluster, and an address that moves.
 
-mod address;
 mod cluster;
 mod discovery;
+mod endpoint;
 mod sentinel;
 mod sentinel_peers;

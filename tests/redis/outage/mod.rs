@@ -1,4 +1,4 @@
 //! Masters that hang or are gone.
 
-mod hung;
-mod killed;
+mod down_masters;
+mod hung_masters;
