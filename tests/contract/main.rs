@@ -11,8 +11,8 @@
 #[macro_use]
 extern crate redquorum_test_support as support;
 
-mod busy_or_outage;
 mod cancellation;
+mod error_cause;
 mod extreme_values;
 mod fail_if_busy;
 mod harness;

@@ -10,9 +10,9 @@
 extern crate redquorum_test_support as support;
 
 mod helpers;
+mod hung_name_server;
 mod log_at_exit;
 mod logging_and_metrics;
-mod name_server;
 mod system_limits;
 
 use helpers::{fault, holder, recorder, stderr};

@@ -1,11 +1,11 @@
-//! A fault or a risk of a server is logged once, however often the client reconnects.
+//! A mistake or a risk in the setup of a server is logged once, however often the client reconnects.
 
 use std::time::Duration;
 
 use crate::collector::Log;
 use crate::support::proxy::Proxy;
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{self, client};
 
 /// One of them can wake nobody.
@@ -56,45 +56,6 @@ async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
         .iter()
         .map(|proxy| log.count(proxy.addr(), "by backoff alone"));
     assert_eq!(said.collect::<Vec<_>>(), [0, 0, 1]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
-    let log = Log::of_process();
-    let mut server = Server::start().await;
-    let address = server.addr();
-    let user = "ACL SETUSER app on >S3CRET ~* allchannels +@all";
-    server.run(user).await;
-    let builder = support::builder().masters([format!("redis://app:S3CRET@{address}")]);
-    let redlock = client::connect(builder.connect_timeout(LIMIT)).await;
-    let until_logged = async |lost: usize, back: usize| {
-        let lines = || {
-            (
-                log.count(address, "the master has no vote"),
-                log.count(address, "votes again"),
-            )
-        };
-        eventually("health and log agree", async || {
-            redlock.masters().await.has_quorum() == (lost == back) && lines() >= (lost, back)
-        })
-        .await;
-        assert_eq!(lines(), (lost, back));
-    };
-    until_logged(0, 0).await;
-    server.kill();
-    until_logged(1, 0).await;
-    server.restart().await;
-    server.run(user).await;
-    until_logged(1, 1).await;
-    server.run("ACL DELUSER app").await;
-    until_logged(2, 1).await;
-    server.run(user).await;
-    until_logged(2, 2).await;
-    server.run("CONFIG SET maxmemory 1").await;
-    until_logged(3, 2).await;
-    server.run("CONFIG SET maxmemory 0").await;
-    until_logged(3, 3).await;
-    assert_eq!(log.lines_with("S3CRET"), [""; 0]);
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
 //! The log grows with incidents, and not with requests, also in a 15 s outage of real servers.
+//! A single master gets one line when it loses its vote, and one when it votes again.
 
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use crate::collector::Log;
 use crate::helpers::*;
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
-use crate::support::wait::eventually;
-use crate::support::{client, process};
+use crate::support::server::Server;
+use crate::support::wait::{LIMIT, eventually};
+use crate::support::{self, client, process};
 
 #[track_caller]
 pub(super) fn assert_lines(log: &Log, parts: &[&str]) {
@@ -180,4 +182,43 @@ async fn serve(redlock: Redlock, rate: u32) {
         // A short wait keeps the retries of a debug build from taking all cores.
         tokio::spawn(request.wait(Duration::from_millis(500)).hold(async |_| ()));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
+    let log = Log::of_process();
+    let mut server = Server::start().await;
+    let address = server.addr();
+    let user = "ACL SETUSER app on >S3CRET ~* allchannels +@all";
+    server.run(user).await;
+    let builder = support::builder().masters([format!("redis://app:S3CRET@{address}")]);
+    let redlock = client::connect(builder.connect_timeout(LIMIT)).await;
+    let until_logged = async |lost: usize, back: usize| {
+        let lines = || {
+            (
+                log.count(address, "the master has no vote"),
+                log.count(address, "votes again"),
+            )
+        };
+        eventually("health and log agree", async || {
+            redlock.masters().await.has_quorum() == (lost == back) && lines() >= (lost, back)
+        })
+        .await;
+        assert_eq!(lines(), (lost, back));
+    };
+    until_logged(0, 0).await;
+    server.kill();
+    until_logged(1, 0).await;
+    server.restart().await;
+    server.run(user).await;
+    until_logged(1, 1).await;
+    server.run("ACL DELUSER app").await;
+    until_logged(2, 1).await;
+    server.run(user).await;
+    until_logged(2, 2).await;
+    server.run("CONFIG SET maxmemory 1").await;
+    until_logged(3, 2).await;
+    server.run("CONFIG SET maxmemory 0").await;
+    until_logged(3, 3).await;
+    assert_eq!(log.lines_with("S3CRET"), [""; 0]);
 }
