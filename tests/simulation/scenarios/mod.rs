@@ -3,6 +3,7 @@
 
 mod acquire;
 mod cancellation;
+mod connect;
 mod connection;
 mod extension;
 mod failover;

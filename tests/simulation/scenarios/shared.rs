@@ -1,4 +1,5 @@
-//! Readers give way to a waiting writer, but not for long to a dead one (P3).
+//! Readers give way to a waiting writer, but not for long to a dead one (P3), and keep their
+//! locks through a failover (S24).
 
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use redquorum_test_support::held::Held;
 use redquorum_test_support::kind::Kind::{Plain, Shared};
 use tokio::time::sleep;
 
+use super::failover::held_locks::{STALE, assert_kept, disconnect, promotion};
 use super::waiting::{
     ROUND_TRIP, SETTLE, connect, five_masters, hold, longest, play, queue, queue_plain,
     served_within, ten_turns,
@@ -14,7 +16,7 @@ use super::waiting::{
 use crate::engine::clock::ms;
 use crate::engine::harness::Simulation;
 use crate::engine::master::{Kept, Master};
-use crate::engine::network::Flaw;
+use crate::engine::network::{Flaw, Set};
 use crate::engine::server::Next;
 use crate::engine::world::World;
 
@@ -129,4 +131,16 @@ fn p3_a_writer_returns_to_the_preferred_master_behind_short_read_locks() {
     sim.world.network().set_path(1, PREFERRED, Flaw::default());
     sim.run_until(4_000);
     assert_eq!(written.try_recv(), Ok(true));
+}
+
+/// The new primary refuses writes until it has a replica.
+#[test]
+fn s24_a_reader_that_cannot_remove_a_stale_key_yet_keeps_its_lock() {
+    let (mut sim, is_kept) = promotion(true, true);
+    sim.world.masters[1].plant("r0", STALE);
+    disconnect(&sim, &[Set::Caller, Set::Library]);
+    sim.run_until(5_000);
+    assert!(!sim.lines(&[STALE, "NOREPLICAS"]).is_empty());
+    sim.world.masters[1].set_replicas(1);
+    assert_kept(&mut sim, is_kept);
 }

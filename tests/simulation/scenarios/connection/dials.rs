@@ -1,14 +1,17 @@
-//! Redialling a master that loads its data or refuses the login, or after a silent proxy or a lost
-//! SYN (P1, P2, P5).
+//! Redialling a master that was down, loads its data or refuses the login, or after a silent proxy
+//! or a lost SYN (P1, P2, P5).
 
 use tokio::time::sleep;
 
 use super::start_holder;
 use crate::engine::clock::ms;
-use crate::engine::harness::{Simulation, dials, spoil_connections, with_two_sets};
+use crate::engine::harness::{
+    Simulation, connected, dials, run_script, set_delays, spoil_connections, with_two_sets,
+};
 use crate::engine::master::Kept;
-use crate::engine::network::Flaw;
+use crate::engine::network::{Flaw, Health};
 use crate::engine::server::Next;
+use crate::scenarios::outage::ROUND_TRIP;
 
 #[test]
 fn p5_a_server_that_loads_its_data_is_dialled_once() {
@@ -100,4 +103,48 @@ fn p2_a_dial_without_an_answer_to_its_syn_ends_at_the_connect_timeout() {
     sim.world.delay(0, 0, ms(0));
     sim.run_until(3_600);
     assert_eq!(dials(&sim), 2 * 3);
+}
+
+/// The refusal of a dial may still be on its way when the masters return. An earlier request may be
+/// waiting for that same dial.
+#[test]
+fn p2_a_request_is_not_refused_by_a_dial_that_began_before_it() {
+    for has_earlier_request in [false, true] {
+        run_script(async move |world| {
+            set_delays(world, [10; 3]);
+            let redlock = connected(world).await;
+            for downtime in (10..100).step_by(10).map(ms) {
+                world.kill_all();
+                let earlier = async {
+                    if has_earlier_request {
+                        let _ = redlock.lock("earlier").try_once().await;
+                    }
+                };
+                tokio::join!(biased; earlier, async {
+                    sleep(downtime).await;
+                    world.set_health_of_all(Health::Up);
+                    let lock = redlock.lock("a").try_once().await;
+                    assert!(lock.is_ok(), "after {downtime:?}: {lock:?}");
+                });
+                sleep(ms(1_700)).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn a_master_that_restarts_while_nobody_asks_votes_after_the_longest_pause() {
+    run_script(async |world| {
+        let redlock = connected(world).await;
+        for (master, downtime) in world.masters.iter().zip([0, 300, 3_000]) {
+            master.kill(world, false);
+            sleep(ms(downtime)).await;
+            master.go_on(world, Next::Restarted, Kept::Nothing);
+            sleep(ms(500) + 7 * ROUND_TRIP).await;
+            let lock = redlock.lock("a").try_once().await.unwrap();
+            sleep(ROUND_TRIP).await;
+            assert_eq!(lock.granted(), 3);
+            lock.release().await.unwrap();
+        }
+    });
 }

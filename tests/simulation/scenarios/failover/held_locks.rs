@@ -21,14 +21,14 @@ fn p1_a_demoted_primary_syncs_at_once() {
     });
 }
 
-const STALE: &str = "0123456789ab0123456789ab81238567890123456789";
+pub(crate) const STALE: &str = "0123456789ab0123456789ab81238567890123456789";
 
 /// The holder's section outlasts each lease of the old primary.
 const SECTION: u64 = 16_000;
 
 /// A client holds `r0` on `m0`. After a second `m1` is promoted without that key, and the endpoint
 /// leads there. The receiver tells whether the lock was kept.
-fn promotion(is_shared: bool, needs_replica: bool) -> (Simulation, Receiver<bool>) {
+pub(crate) fn promotion(is_shared: bool, needs_replica: bool) -> (Simulation, Receiver<bool>) {
     let is_wanted =
         |plan: &Plan| plan.route == Route::Endpoint && plan.needs_replica == needs_replica;
     let mut sim = Simulation::new(Setting {
@@ -56,7 +56,7 @@ fn promotion(is_shared: bool, needs_replica: bool) -> (Simulation, Receiver<bool
 }
 
 /// The old primary closes the connections of these sets.
-fn disconnect(sim: &Simulation, sets: &[Set]) {
+pub(crate) fn disconnect(sim: &Simulation, sets: &[Set]) {
     let old = &sim.world.masters[0];
     for connection in old.connections() {
         let set = sim.world.network().set_of(connection);
@@ -67,7 +67,7 @@ fn disconnect(sim: &Simulation, sets: &[Set]) {
 }
 
 #[track_caller]
-fn assert_kept(sim: &mut Simulation, mut is_kept: Receiver<bool>) {
+pub(crate) fn assert_kept(sim: &mut Simulation, mut is_kept: Receiver<bool>) {
     sim.run_until(SECTION + 1_000);
     assert_eq!(is_kept.try_recv(), Ok(true));
 }
@@ -89,18 +89,6 @@ fn p1_an_endpoint_leads_to_both_primaries() {
     sim.world.network().set_endpoint(0, &[1]);
     sim.world.masters[0].demote();
     disconnect(&sim, &[Set::Library]);
-    assert_kept(&mut sim, is_kept);
-}
-
-/// The new primary refuses writes until it has a replica.
-#[test]
-fn s24_a_reader_that_cannot_remove_a_stale_key_yet_keeps_its_lock() {
-    let (mut sim, is_kept) = promotion(true, true);
-    sim.world.masters[1].plant("r0", STALE);
-    disconnect(&sim, &[Set::Caller, Set::Library]);
-    sim.run_until(5_000);
-    assert!(!sim.lines(&[STALE, "NOREPLICAS"]).is_empty());
-    sim.world.masters[1].set_replicas(1);
     assert_kept(&mut sim, is_kept);
 }
 

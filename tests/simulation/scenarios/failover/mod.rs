@@ -4,7 +4,7 @@
 mod back_to_back;
 mod backlog;
 mod frozen_primary;
-mod held_locks;
+pub(super) mod held_locks;
 mod sentinel;
 mod switchover;
 

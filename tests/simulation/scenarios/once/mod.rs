@@ -2,6 +2,7 @@
 
 mod commit;
 mod last_copy;
+mod outage;
 mod overload;
 mod unstarted_runs;
 
@@ -15,9 +16,7 @@ use tokio::time::sleep;
 
 use super::two_clients;
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::Simulation;
 use crate::engine::master::Master;
-use crate::engine::network::Health;
 use crate::engine::scheduler::Scheduler;
 use crate::engine::world::World;
 use crate::workload::client;
@@ -61,27 +60,6 @@ fn start(scheduler: &mut Scheduler, client: usize, jobs: Vec<Job>, length: Durat
         join_all(jobs.iter().map(request)).await;
         pending().await
     });
-}
-
-/// The round trip to `m0` was measured while it was slow. That must not lengthen the wait for the
-/// hung `m1`, beyond the time in which the quorum works.
-#[test]
-fn s25_a_round_trip_that_has_recovered_does_not_prolong_the_wait_for_a_hung_master() {
-    let mut sim = Simulation::with_timeout(3, Some(50));
-    sim.world.delay(0, 0, ms(22));
-    let world = sim.world.clone();
-    let mut outcome = sim.start(0, async move |redlock| {
-        sleep(ms(10)).await;
-        request_job((&world, redlock, 0), Wait::No).await
-    });
-    sim.run_until(0);
-    sim.world.delay(0, 0, ms(0));
-    sim.world.set_health(1, Health::Stalled);
-    sim.run_until(160);
-    sim.world.set_health(0, Health::Stalled);
-    sim.run_until(1_000);
-    let outcome = outcome.try_recv().unwrap();
-    assert!(matches!(outcome, Ok(Outcome::Ran(()))), "{outcome:?}");
 }
 
 /// A client dies with its marker pending, and another requests the job. Returns the first promise
