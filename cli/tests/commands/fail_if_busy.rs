@@ -88,20 +88,3 @@ async fn a_server_that_stays_down_is_an_outage_at_the_end_of_the_wait() {
     }))
     .await;
 }
-
-#[tokio::test]
-async fn the_ported_cron_line_of_the_manual_locks_both_its_programs() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    let mut manual = include_str!("../../../docs/cli.md").lines();
-    let line = manual.find_map(|line| line.strip_prefix("*/5 * * * * app /usr/local/bin/"));
-    let line = format!("PATH=.:$PATH; {}", line.unwrap());
-    host.write("script", "#!/bin/sh\nsh idle");
-    let programs = "printf '#!/bin/sh' >fetch; cp script import; chmod +x fetch import";
-    host.run(programs).await.gave(0, "");
-    let (first, ()) = tokio::join!(host.run(&line), async {
-        host.pid("pid").await;
-        assert_eq!(host.run(&line).await.gave(75, "").err, "");
-        host.write("stop", "");
-    });
-    first.gave(0, "");
-}

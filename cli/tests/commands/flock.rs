@@ -75,19 +75,18 @@ async fn what_cannot_work_is_told_the_form_that_does() {
 }
 
 #[tokio::test]
-async fn a_quoted_command_line_is_told_a_form_that_runs_all_of_it_under_the_lock() {
-    let (host, _fleet) = Host::with_disks(1).await;
-    for flags in ["", "--once a"] {
-        let run = format!("redquorum run job {flags}");
-        let line = r#""echo 'a  b' && printenv REDQUORUM_LOCK""#;
-        let ran = host.run(&format!("{run} -- {line}")).await.gave(127, "");
-        assert!(ran.err.contains("put `sh -c` before it"), "{ran:?}");
-        let mended = host.run(&format!("{run} -- sh -c {line}")).await;
-        assert_eq!(mended.gave(0, "").out, "a  b\njob\n");
-    }
-    host.write("not executable", "");
-    for (program, status) in [("typo", 127), ("'./not executable'", 126)] {
-        let ran = host.run(&format!("redquorum run job -- {program}")).await;
-        ran.gave(status, "").without("sh -c");
-    }
+async fn the_ported_cron_line_of_the_manual_locks_both_its_programs() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let mut manual = include_str!("../../../docs/cli.md").lines();
+    let line = manual.find_map(|line| line.strip_prefix("*/5 * * * * app /usr/local/bin/"));
+    let line = format!("PATH=.:$PATH; {}", line.unwrap());
+    host.write("script", "#!/bin/sh\nsh idle");
+    let programs = "printf '#!/bin/sh' >fetch; cp script import; chmod +x fetch import";
+    host.run(programs).await.gave(0, "");
+    let (first, ()) = tokio::join!(host.run(&line), async {
+        host.pid("pid").await;
+        assert_eq!(host.run(&line).await.gave(75, "").err, "");
+        host.write("stop", "");
+    });
+    first.gave(0, "");
 }

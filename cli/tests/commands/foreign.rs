@@ -4,7 +4,7 @@
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::setup_mistakes::helpers::row::{User, master, outcome, request};
+use crate::config::helpers::row::{User, master, outcome, request};
 use crate::shell::Host;
 use crate::support::client;
 use crate::support::fleet::Fleet;

@@ -186,3 +186,21 @@ async fn a_program_that_cannot_start_is_reported_in_json() {
         assert!(ran.gave(status, program).json()["error"].is_string());
     }
 }
+
+#[tokio::test]
+async fn a_quoted_command_line_is_told_a_form_that_runs_all_of_it_under_the_lock() {
+    let (host, _fleet) = Host::with_disks(1).await;
+    for flags in ["", "--once a"] {
+        let run = format!("redquorum run job {flags}");
+        let line = r#""echo 'a  b' && printenv REDQUORUM_LOCK""#;
+        let ran = host.run(&format!("{run} -- {line}")).await.gave(127, "");
+        assert!(ran.err.contains("put `sh -c` before it"), "{ran:?}");
+        let mended = host.run(&format!("{run} -- sh -c {line}")).await;
+        assert_eq!(mended.gave(0, "").out, "a  b\njob\n");
+    }
+    host.write("not executable", "");
+    for (program, status) in [("typo", 127), ("'./not executable'", 126)] {
+        let ran = host.run(&format!("redquorum run job -- {program}")).await;
+        ran.gave(status, "").without("sh -c");
+    }
+}

@@ -21,7 +21,6 @@ mod outage;
 mod quarantine;
 #[path = "../../../tests/compat/releases/command/mod.rs"]
 mod released;
-mod setup_mistakes;
 #[cfg(target_os = "linux")]
 mod stderr_faults;
 mod stdout_faults;

@@ -38,26 +38,6 @@ async fn a_job_that_ends_in_time_keeps_its_status() {
 }
 
 #[tokio::test]
-async fn a_run_that_reaches_its_time_limit_has_failed() {
-    let (host, _fleet) = Host::with_masters(3).await;
-    for (flags, text, next_status) in [
-        (
-            "--once x --until-success --json",
-            r#""reason":"time_limit""#,
-            0,
-        ),
-        ("--once y", "to allow another", 75),
-    ] {
-        let job = format!("redquorum run a {flags}");
-        let limited = format!("{job} --time-limit 100ms -- sh idle");
-        host.run(&limited).await.gave(124, text);
-        host.run(&format!("{job} -- true"))
-            .await
-            .gave(next_status, "");
-    }
-}
-
-#[tokio::test]
 async fn max_hold_is_named_when_it_ends_a_job() {
     let (host, _fleet) = Host::with_masters(1).await;
     host.write("config.toml", host.read("config.toml") + "max-hold = '1ms'");

@@ -1,7 +1,7 @@
 //! `who`, `list` and `unlock`.
 
-mod not_found;
 mod scan;
+mod unclear;
 
 use crate::shell::Host;
 use crate::support::client;
@@ -163,4 +163,33 @@ async fn a_label_with_colons_is_shown_and_selects_its_holder() {
         .await
         .gave(0, "removed 1 holder");
     assert_eq!(run.status().await, Some(74));
+}
+
+#[tokio::test]
+async fn the_key_or_prefix_that_was_looked_at_is_named() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let kept = host.run("redquorum run a --key-prefix lock: --min-hold 1h -- true");
+    kept.await.gave(0, "");
+    for command in ["who a", "unlock a", "list a"] {
+        let ran = host.run(&format!("redquorum {command}")).await;
+        ran.gave(0, "no --key-prefix is set");
+    }
+    fleet[0].run("SET p:data private").await;
+    fleet[0].run("SETEX p:foreign 600 private").await;
+    for (command, status, text) in [
+        ("who a", 0, r#"nobody has "a" (key "p:a")"#),
+        ("who a --json", 0, r#""key":"p:a""#),
+        ("who data", 0, r#"the key "p:data""#),
+        ("who foreign", 0, r#"the key "p:foreign""#),
+        ("unlock a", 0, r#"nobody has "a" (key "p:a")"#),
+        ("unlock a --json", 0, r#""key":"p:a""#),
+        ("unlock a --once x", 0, r#"key "p:{a}:once:x:run""#),
+        ("unlock data", 65, r#"the key "p:data""#),
+        ("list", 0, r#"found no locks (key prefix "p:")"#),
+        ("list a", 0, r#"starts with "a" (key prefix "p:")"#),
+        ("list --json", 0, r#""key_prefix":"p:""#),
+    ] {
+        let script = format!("redquorum --key-prefix p: {command}");
+        host.run(&script).await.gave(status, text);
+    }
 }

@@ -7,6 +7,7 @@ pub mod markers;
 mod periods;
 mod persistence;
 mod quiet;
+mod time_limit;
 mod until_success;
 
 use futures::future::join_all;

@@ -1,38 +1,9 @@
-//! What `who`, `list` and `unlock` say when they find no lock.
+//! What `who`, `list` and `unlock` say when the masters differ or can't be read.
 
 use crate::pty::Terminal;
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
 use crate::support::shards::Shards;
-
-#[tokio::test]
-async fn the_key_or_prefix_that_was_looked_at_is_named() {
-    let (host, fleet) = Host::with_masters(1).await;
-    let kept = host.run("redquorum run a --key-prefix lock: --min-hold 1h -- true");
-    kept.await.gave(0, "");
-    for command in ["who a", "unlock a", "list a"] {
-        let ran = host.run(&format!("redquorum {command}")).await;
-        ran.gave(0, "no --key-prefix is set");
-    }
-    fleet[0].run("SET p:data private").await;
-    fleet[0].run("SETEX p:foreign 600 private").await;
-    for (command, status, text) in [
-        ("who a", 0, r#"nobody has "a" (key "p:a")"#),
-        ("who a --json", 0, r#""key":"p:a""#),
-        ("who data", 0, r#"the key "p:data""#),
-        ("who foreign", 0, r#"the key "p:foreign""#),
-        ("unlock a", 0, r#"nobody has "a" (key "p:a")"#),
-        ("unlock a --json", 0, r#""key":"p:a""#),
-        ("unlock a --once x", 0, r#"key "p:{a}:once:x:run""#),
-        ("unlock data", 65, r#"the key "p:data""#),
-        ("list", 0, r#"found no locks (key prefix "p:")"#),
-        ("list a", 0, r#"starts with "a" (key prefix "p:")"#),
-        ("list --json", 0, r#""key_prefix":"p:""#),
-    ] {
-        let script = format!("redquorum --key-prefix p: {command}");
-        host.run(&script).await.gave(status, text);
-    }
-}
 
 #[tokio::test]
 async fn masters_that_cannot_be_read_are_not_said_to_disagree() {

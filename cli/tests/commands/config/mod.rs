@@ -1,4 +1,12 @@
 //! Flags, variables and config files are understood, or refused with the cause.
+//!
+//! The submodules have the ways to get a master's URL wrong. For each, `connect`, a request, `run`
+//! and `status` name the cause once, show no secret, and give a remedy that works.
+
+mod ambiguous_host;
+pub mod helpers;
+mod urls;
+mod wrong_server;
 
 use crate::shell::Host;
 
@@ -211,7 +219,7 @@ async fn cluster_nodes_with_different_databases_are_refused() {
 #[tokio::test]
 async fn the_sample_of_the_manual_works_as_typed() {
     let (host, fleet) = Host::with_masters(5).await;
-    let mut blocks = include_str!("../../../docs/settings.md").split("```");
+    let mut blocks = include_str!("../../../../docs/settings.md").split("```");
     let sample = blocks.find_map(|block| block.strip_prefix("toml\n"));
     let mut sample = sample.unwrap().to_owned();
     assert!(!sample.contains("ttl"), "{sample}");
