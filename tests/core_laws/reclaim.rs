@@ -1,10 +1,13 @@
-//! Keeping a lock on a master in quarantine: what a reply counts for (S20), and which keys are
-//! stale (S24).
+//! Keeping a lock on a master in quarantine: when its server took over and what a reply counts for
+//! (S20), and which keys are stale (S24).
 
 use redquorum::core::record::TakeStatus;
-use redquorum::core::{ExtendReply, Vote};
+use redquorum::core::{
+    Age, ExtendReply, Grant, History, Lease, Overlaps, Quarantine, Takeover, Vote,
+};
 
 use crate::at_millis;
+use crate::failover::{QUARANTINE, enter, takeover};
 use crate::helpers::{Servers, granted, held, ms, set, until};
 use crate::repair::cases;
 
@@ -68,4 +71,33 @@ fn s24_keys_are_stale_only_while_the_lease_and_the_grant_of_a_previous_server_la
     assert_eq!(stale(&servers, 300, 1_000), set(&[]));
     (servers.reachable, servers.voting) = (set(&[1, 2]), set(&[1]));
     assert_eq!(stale(&servers, 200, 1_000), set(&[]));
+}
+
+#[test]
+fn s20_a_connection_dates_a_takeover_by_when_it_moved_to_the_new_server() {
+    let history = &mut History::default();
+    let a = enter(history, "a", false, Overlaps::default(), 0);
+    let b = enter(history, "b", true, Overlaps::default(), 100);
+    let grant = Grant::acquired(Lease::until(at_millis(120)), at_millis(103), takeover(a));
+    let may_reclaim = |term| grant.allows_reclaim(takeover(term), at_millis(106));
+    assert!(may_reclaim(a.followed_by(b, at_millis(105))));
+    assert!(
+        !may_reclaim(b.followed_by(b, at_millis(105))),
+        "a reconnect"
+    );
+}
+
+#[test]
+fn s20_a_quarantine_dates_a_takeover_by_the_age_of_the_server() {
+    let (age, now) = (Age::known(ms(30), at_millis(130)), at_millis(150));
+    let at_100 = Takeover::new(Age::since(at_millis(100)), ms(10), at_millis(100));
+    let quarantine = QUARANTINE.with_overlap(ms(10));
+    assert_eq!(quarantine.takeover(age, now), Some(at_100));
+    assert_eq!(Quarantine::OFF.takeover(age, now), None);
+}
+
+#[test]
+fn s20_there_is_no_takeover_without_a_quarantine() {
+    let term = enter(&mut History::default(), "a", true, Overlaps::default(), 0);
+    assert_eq!(term.takeover(Quarantine::OFF), None);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redquorum::core::record::ExtensionReply;
 use redquorum::core::{
-    Drift, ExtendReply, ExtendStep, Grant, History, Lease, Overlaps, Takeover, Term, Vote,
+    Age, Drift, ExtendReply, ExtendStep, Grant, History, Lease, Overlaps, Takeover, Term, Vote,
 };
 
 use crate::at_millis;
@@ -174,4 +174,15 @@ fn s22_the_margin_of_a_request_or_an_extension_outlasts_an_overlap() {
     let votes = [0, 1, 2].map(|master| record.count(&failover, &mut after, master, yes));
     assert_eq!(votes, [Vote::Yes, Vote::Yes, Vote::Absent]);
     assert_eq!(after.voted_no, set(&[]));
+}
+
+#[test]
+fn s22_a_failover_is_a_takeover_with_an_overlap() {
+    let is_failover_after = |overlap, time| {
+        let at = at_millis(100);
+        Takeover::new(Age::since(at), ms(overlap), at).is_failover_after(at_millis(time))
+    };
+    let after = [99, 100, 101].map(|time| is_failover_after(10, time));
+    assert_eq!(after, [true, false, false]);
+    assert!(!is_failover_after(0, 99), "a restart");
 }

@@ -33,7 +33,6 @@ mod setting;
 mod state;
 mod step;
 mod tests {
-    mod deep;
     mod fencing;
     mod mutations;
     mod permits;

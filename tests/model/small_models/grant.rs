@@ -1,4 +1,4 @@
-//! The core's `Grant` and `History` in terms of ticks left, for `extension/` and `failover/`.
+//! The core's `Grant` and `History` in terms of ticks left, for `repair/` and `failover/`.
 //!
 //! The core works with dates, which would make the state space infinite. So a state stores what is
 //! left of a grant or an overlap, and each step rebuilds the core's value, lets the core decide,

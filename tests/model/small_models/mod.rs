@@ -1,6 +1,5 @@
 //! What the small models share: time in ticks, and running the checker.
 
-mod extension;
 mod failover {
     mod cluster;
     mod reclaim;
@@ -10,6 +9,7 @@ mod grant;
 mod membership;
 mod once;
 mod release;
+mod repair;
 mod tickets;
 mod view;
 

@@ -200,3 +200,22 @@ fn s13_a_server_that_takes_another_s_place_is_as_old_as_it_says() {
     };
     explore::<3>(setting).breaks(Promise::OneHolder, 11);
 }
+
+/// Larger bounds. `make model` selects these tests by the name of the module.
+mod deep {
+    use super::*;
+
+    #[test]
+    #[ignore = "deep"]
+    fn s04_s07_one_token_for_all_rounds_and_requests_out_of_order() {
+        let setting = Setting {
+            rounds: [2, 1],
+            ttl: [1, 1],
+            mutation: Some(Mutation::OneTokenUnordered),
+            promises: &[Promise::OneHolder],
+            expects: &[],
+            ..Setting::new("S4, S7: one token, out of order")
+        };
+        explore::<3>(setting).breaks(Promise::OneHolder, 13);
+    }
+}

@@ -3,7 +3,7 @@
 //! Two readers and a writer meet the faults of the main model. The writer must always be alone.
 
 use crate::main_model::event::Event::*;
-use crate::main_model::exploration::explore_among;
+use crate::main_model::exploration::{explore, explore_among};
 use crate::main_model::promise::Promise;
 use crate::main_model::setting::{Mutation, Setting};
 
@@ -29,6 +29,25 @@ fn broken(name: &'static str, mutation: Mutation) -> Setting<2> {
         mutation: Some(mutation),
         ..Setting::new(name)
     }
+}
+
+#[test]
+fn s02_s05_a_tie_of_a_reader_and_a_writer_with_a_skipped_master() {
+    let setting = Setting {
+        shares: [true, false],
+        reasks: 1,
+        outages: 1,
+        ttl: [1, 1],
+        expects: &[
+            GrantedA,
+            GrantedB,
+            GrantedByAskingAgain,
+            TieAfterTimeout,
+            SkippedAskedInTie,
+        ],
+        ..Setting::new("1+1 rounds, asked again, 1 master skipped")
+    };
+    explore::<3>(setting).holds();
 }
 
 #[test]

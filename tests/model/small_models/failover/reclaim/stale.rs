@@ -7,7 +7,7 @@
 //! The rule depends on the holder's lease, which rests on the other masters. So the lease may be
 //! valid whenever the holder checks it. Exclusion has held up to then, so each rival that has had a
 //! lease has lost it for good. A rival whose acquisition is still undecided may win later.
-//! `extension/stale.rs` has real leases on three masters instead of this induction.
+//! `repair/stale_on_three_masters.rs` has real leases instead of this induction.
 //!
 //! The model shows that the holder releases no token that can still have a lease, for exclusive,
 //! read and fenced locks. It keeps its lock despite a stale key, and can lose it without the rule.

@@ -7,8 +7,8 @@
 //! next connection (S7).
 //!
 //! `failover/reclaim/` has rivals that repair too, concurrent rounds, drift, fencing and most of
-//! S22. It, `release/` and the main model have releases. `stale.rs` is a model of its own for S24,
-//! which needs both a rival that repairs and what happens after a lease.
+//! S22. It, `release/` and the main model have releases. `stale_on_three_masters.rs` is a model of
+//! its own for S24, which needs both a rival that repairs and what happens after a lease.
 //!
 //! The faults are late and lost commands, two restarts, a failover with overlap, and deleted keys.
 //! Extensions have different TTLs, and keys may have a margin. The model shows that there is one
@@ -17,7 +17,7 @@
 
 mod holder;
 mod protocol;
-mod stale;
+mod stale_on_three_masters;
 mod state;
 
 use super::Explore;
