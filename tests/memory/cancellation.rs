@@ -1,17 +1,17 @@
-//! Dropping a request, a guard, a section, an extension or a release at any time (S17).
+//! Dropping a request, a guard, a section, an extension or a release at any time (S17). Drops
+//! outside of a runtime, or as it ends, are in `runtimes`.
 
 use std::future::{Future, IntoFuture, poll_fn};
 use std::pin::pin;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 
-use redquorum::{Guard, MemoryMaster, Wait};
-use tokio::runtime::{Builder, Runtime};
+use redquorum::{MemoryMaster, Wait};
 use tokio::time::{sleep, timeout};
 
 use crate::extension::automatic::{executed_in, kept};
 use crate::helpers::*;
-use crate::sections::hold::{Section, request};
+use crate::sections::run_and_hold::{Section, request};
 use crate::support::time::{HOUR, SECOND};
 
 /// How a master behaves.
@@ -77,7 +77,11 @@ fn behave(masters: &[MemoryMaster], behaviours: [Behaviour; 3]) {
 
 /// Polls a future this often, as often as it wakes, and drops it right after
 /// that or, if `late`, when it wakes again. `None` if it was dropped.
-async fn poll_times<T>(times: usize, late: bool, future: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn poll_times<T>(
+    times: usize,
+    late: bool,
+    future: impl Future<Output = T>,
+) -> Option<T> {
     let mut future = pin!(future);
     let mut polls = 0;
     poll_fn(move |context| {
@@ -251,90 +255,6 @@ async fn s17_a_guard_dropped_by_a_panic_is_released() {
     assert_no_keys(&masters);
 }
 
-#[tokio::test(start_paused = true)]
-async fn s17_a_guard_dropped_by_a_plain_thread_is_released() {
-    let masters = masters::<3>();
-    let lock = redlock(&masters).lock(KEY).await.unwrap();
-    std::thread::spawn(move || drop(lock)).join().unwrap();
-    sleep(ms(100)).await;
-    assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
-async fn s17_a_request_dropped_by_a_plain_thread_is_released() {
-    let masters = masters::<3>();
-    masters[1].stall();
-    masters[2].stall();
-    let mut request = redlock(&masters).lock(KEY).into_future();
-    let first = request
-        .as_mut()
-        .poll(&mut Context::from_waker(Waker::noop()));
-    assert!(first.is_pending());
-    assert_eq!(masters[0].keys().len(), 1);
-    std::thread::spawn(move || drop(request)).join().unwrap();
-    heal(&masters).await;
-    assert_no_keys(&masters);
-}
-
-pub(crate) fn runtime() -> Runtime {
-    let mut builder = Builder::new_current_thread();
-    builder.enable_all().start_paused(true).build().unwrap()
-}
-
-/// A lock, the masters, and the runtime that they were made in.
-pub(crate) fn held() -> (Runtime, [MemoryMaster; 3], Guard) {
-    let runtime = runtime();
-    let (masters, lock) = runtime.block_on(async {
-        let masters = masters::<3>();
-        let lock = redlock(&masters).lock(KEY).await.unwrap();
-        (masters, lock)
-    });
-    (runtime, masters, lock)
-}
-
-#[test]
-fn s17_a_guard_dropped_outside_of_its_runtime_is_released() {
-    let (runtime, masters, lock) = held();
-    masters[0].delay(ms(5));
-    drop(lock);
-    runtime.block_on(async {
-        sleep(ms(100)).await;
-        assert_no_keys(&masters);
-    });
-}
-
-#[test]
-fn s17_a_guard_dropped_after_its_runtime_has_ended_does_not_panic() {
-    let healthy = |_: &MemoryMaster| {};
-    let slow = |master: &MemoryMaster| master.delay(ms(5));
-    let ways: [fn(&MemoryMaster); 4] = [healthy, slow, MemoryMaster::stall, MemoryMaster::cut_off];
-    for way in ways {
-        let (runtime, masters, lock) = held();
-        masters.iter().for_each(way);
-        drop(runtime);
-        drop(lock);
-    }
-}
-
-#[test]
-fn s17_a_request_dropped_after_its_runtime_has_ended_does_not_panic() {
-    for way in [MemoryMaster::stall, |master: &MemoryMaster| {
-        master.delay(ms(5));
-    }] {
-        let runtime = runtime();
-        let request = runtime.block_on(async {
-            let masters = masters::<3>();
-            masters.iter().for_each(way);
-            let mut request = redlock(&masters).lock(KEY).into_future();
-            let first = poll_times(1, false, request.as_mut()).await;
-            assert!(first.is_none());
-            vec![request]
-        });
-        drop(runtime);
-        drop(request);
-    }
-}
-
 /// It was woken, and never asks: the next one has its turn.
 #[tokio::test(start_paused = true)]
 async fn s17_a_waiter_dropped_after_the_lock_was_handed_to_it_leaves_nothing() {
@@ -348,17 +268,6 @@ async fn s17_a_waiter_dropped_after_the_lock_was_handed_to_it_leaves_nothing() {
     drop(waiting);
     let next = timeout(ms(1), next).await.expect("it has its turn");
     next.unwrap().release().await.unwrap();
-    assert_no_keys(&masters);
-}
-
-/// With paused time, the caller's runtime also runs the background work.
-#[test]
-fn s17_a_lost_release_is_retried_though_its_runtime_ends() {
-    let (runtime, masters, lock) = held();
-    masters[0].lose_requests(1);
-    runtime.block_on(async { drop(lock) });
-    assert!(masters[0].get(KEY).is_some());
-    drop(runtime);
     assert_no_keys(&masters);
 }
 

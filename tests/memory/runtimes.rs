@@ -6,15 +6,31 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures::FutureExt;
-use redquorum::{Guard, LockError, Redlock, Wait};
-use tokio::runtime::Handle;
+use redquorum::{Guard, LockError, MemoryMaster, Redlock, Wait};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cancellation::{held, runtime};
+use crate::cancellation::poll_times;
 use crate::helpers::*;
 use crate::support::process::{self, Process};
 use crate::support::runtime::{current_thread, multi_thread};
 use crate::support::wait::{LONG_TTL, eventually, finished};
+
+fn runtime() -> Runtime {
+    let mut builder = Builder::new_current_thread();
+    builder.enable_all().start_paused(true).build().unwrap()
+}
+
+/// A lock, the masters, and the runtime that they were made in.
+fn held() -> (Runtime, [MemoryMaster; 3], Guard) {
+    let runtime = runtime();
+    let (masters, lock) = runtime.block_on(async {
+        let masters = masters::<3>();
+        let lock = redlock(&masters).lock(KEY).await.unwrap();
+        (masters, lock)
+    });
+    (runtime, masters, lock)
+}
 
 /// As in a `select!` over `&mut extension`, while its other arm works.
 #[tokio::test(start_paused = true)]
@@ -198,4 +214,95 @@ fn outside_of_a_runtime_there_is_an_error_and_no_panic() {
         };
     }
     assert_eq!(executed(&masters), [0; 3], "nothing was sent");
+}
+
+#[tokio::test(start_paused = true)]
+async fn s17_a_guard_dropped_by_a_plain_thread_is_released() {
+    let masters = masters::<3>();
+    let lock = redlock(&masters).lock(KEY).await.unwrap();
+    std::thread::spawn(move || drop(lock)).join().unwrap();
+    sleep(ms(100)).await;
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s17_a_request_dropped_by_a_plain_thread_is_released() {
+    let masters = masters::<3>();
+    masters[1].stall();
+    masters[2].stall();
+    let mut request = redlock(&masters).lock(KEY).into_future();
+    let first = request
+        .as_mut()
+        .poll(&mut Context::from_waker(Waker::noop()));
+    assert!(first.is_pending());
+    assert_eq!(masters[0].keys().len(), 1);
+    std::thread::spawn(move || drop(request)).join().unwrap();
+    heal(&masters).await;
+    assert_no_keys(&masters);
+}
+
+#[test]
+fn s17_a_guard_dropped_outside_of_its_runtime_is_released() {
+    let (runtime, masters, lock) = held();
+    masters[0].delay(ms(5));
+    drop(lock);
+    runtime.block_on(async {
+        sleep(ms(100)).await;
+        assert_no_keys(&masters);
+    });
+}
+
+#[test]
+fn s17_a_guard_dropped_after_its_runtime_has_ended_does_not_panic() {
+    let healthy = |_: &MemoryMaster| {};
+    let slow = |master: &MemoryMaster| master.delay(ms(5));
+    let ways: [fn(&MemoryMaster); 4] = [healthy, slow, MemoryMaster::stall, MemoryMaster::cut_off];
+    for way in ways {
+        let (runtime, masters, lock) = held();
+        masters.iter().for_each(way);
+        drop(runtime);
+        drop(lock);
+    }
+}
+
+#[test]
+fn s17_a_request_dropped_after_its_runtime_has_ended_does_not_panic() {
+    for way in [MemoryMaster::stall, |master: &MemoryMaster| {
+        master.delay(ms(5));
+    }] {
+        let runtime = runtime();
+        let request = runtime.block_on(async {
+            let masters = masters::<3>();
+            masters.iter().for_each(way);
+            let mut request = redlock(&masters).lock(KEY).into_future();
+            let first = poll_times(1, false, request.as_mut()).await;
+            assert!(first.is_none());
+            vec![request]
+        });
+        drop(runtime);
+        drop(request);
+    }
+}
+
+/// With paused time, the caller's runtime also runs the background work.
+#[test]
+fn s17_a_lost_release_is_retried_though_its_runtime_ends() {
+    let (runtime, masters, lock) = held();
+    masters[0].lose_requests(1);
+    runtime.block_on(async { drop(lock) });
+    assert!(masters[0].get(KEY).is_some());
+    drop(runtime);
+    assert_no_keys(&masters);
+}
+
+#[test]
+fn building_needs_neither_masters_nor_a_runtime() {
+    let urls = [
+        "redis://127.0.0.1:1",
+        "redis://192.0.2.1",
+        "redis://[::1]:1",
+    ];
+    let redlock = Redlock::builder().masters(urls).build().unwrap();
+    drop(redlock.clone());
+    assert_eq!(redlock.addresses().count(), 3);
 }

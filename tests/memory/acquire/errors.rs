@@ -1,4 +1,5 @@
-//! What the error of a refused request says: whether the lock is busy or a quorum is missing.
+//! What the error of a refused request says: the lock is busy, a quorum is missing, or the
+//! validity is used up.
 
 use std::time::Duration;
 
@@ -97,4 +98,20 @@ async fn a_resource_is_shown_in_errors_and_cut_if_it_is_long() {
     assert_contains!(refused, KEY);
     let refused = redlock.lock(vec![b'x'; 8 * 1024]).try_once().await;
     assert!(refused.unwrap_err().to_string().len() < 1000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn used_up_validity_is_told_from_no_quorum() {
+    let masters = masters::<3>();
+    delay(&masters, &[0, 60, 60]);
+    let redlock = builder(&masters).master_timeout(ms(1000)).build().unwrap();
+    let began = Instant::now();
+    let refused = redlock.lock(KEY).ttl(ms(100)).try_once().await.unwrap_err();
+    assert_eq!(began.elapsed(), ms(97), "no longer than the validity");
+    assert_matches!(
+        refused,
+        LockError::ValidityUsedUp { ttl, elapsed, .. } if ttl == ms(100) && elapsed == ms(97)
+    );
+    heal(&masters).await;
+    assert_no_keys(&masters);
 }

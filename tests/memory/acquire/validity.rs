@@ -159,22 +159,6 @@ async fn s02_ensure_compares_with_what_is_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn used_up_validity_is_told_from_no_quorum() {
-    let masters = masters::<3>();
-    delay(&masters, &[0, 60, 60]);
-    let redlock = builder(&masters).master_timeout(ms(1000)).build().unwrap();
-    let began = Instant::now();
-    let refused = redlock.lock(KEY).ttl(ms(100)).try_once().await.unwrap_err();
-    assert_eq!(began.elapsed(), ms(97), "no longer than the validity");
-    assert_matches!(
-        refused,
-        LockError::ValidityUsedUp { ttl, elapsed, .. } if ttl == ms(100) && elapsed == ms(97)
-    );
-    heal(&masters).await;
-    assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
 async fn used_up_validity_can_be_waited_through() {
     let masters = masters::<3>();
     delay(&masters, &[60, 60, 60]);

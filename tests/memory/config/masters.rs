@@ -1,4 +1,4 @@
-//! Which URLs, lists of masters and quorums are accepted, and that no error shows a password.
+//! Which URLs and lists of masters are accepted, and that no error shows a password.
 
 use proptest::prelude::*;
 use redquorum::core::InvalidQuorum;
@@ -26,45 +26,6 @@ fn s01_there_must_be_masters_but_not_too_many() {
         refused(builder(&too_many)),
         ConfigError::Quorum(InvalidQuorum::TooManyMasters { masters })
     );
-}
-
-#[test]
-fn s01_a_quorum_is_more_than_half_and_no_more_than_all() {
-    for (count, smallest) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)] {
-        let all: [_; 5] = masters();
-        let all = &all[..count];
-        for needed in 0..=6 {
-            let built = builder(all).quorum(needed).build();
-            match built {
-                Ok(_) => assert!(needed >= smallest && needed <= count),
-                Err(error) => {
-                    assert!(needed < smallest || needed > count, "{error}");
-                    let says = format!("the smallest that is safe is {smallest}");
-                    assert_contains!(error, &says);
-                }
-            }
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s01_the_default_quorum_of_four_masters_is_three() {
-    let masters = masters::<4>();
-    take_elsewhere(&masters[..1], None);
-    let redlock = redlock(&masters);
-    assert_eq!(redlock.lock(KEY).try_once().await.unwrap().granted(), 3);
-    take_elsewhere(&masters[..2], None);
-    assert!(redlock.lock(KEY).try_once().await.is_err());
-}
-
-#[tokio::test(start_paused = true)]
-async fn s01_a_larger_quorum_is_kept_to() {
-    let masters = masters::<5>();
-    let redlock = builder(&masters).quorum(4).build().unwrap();
-    take_elsewhere(&masters[..1], None);
-    assert!(redlock.lock(KEY).try_once().await.is_ok());
-    take_elsewhere(&masters[..2], None);
-    assert!(redlock.lock(KEY).try_once().await.is_err());
 }
 
 #[test]
@@ -126,18 +87,6 @@ fn nothing_shows_a_password() {
     let redlock = builder.build().unwrap();
     assert!(!format!("{redlock:?}").contains("hunter2"), "{redlock:?}");
     assert!(redlock.addresses().eq(["redis-1:6379"]));
-}
-
-#[test]
-fn building_needs_neither_masters_nor_a_runtime() {
-    let urls = [
-        "redis://127.0.0.1:1",
-        "redis://192.0.2.1",
-        "redis://[::1]:1",
-    ];
-    let redlock = Redlock::builder().masters(urls).build().unwrap();
-    drop(redlock.clone());
-    assert_eq!(redlock.addresses().count(), 3);
 }
 
 #[test]

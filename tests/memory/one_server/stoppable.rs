@@ -1,10 +1,9 @@
-//! Work that can be stopped, as `docs/one-server.md` and `docs/migrating.md` describe it: handlers,
-//! drains, long work and `max_ttl`.
+//! Work that can be stopped, as `docs/one-server.md` describes it: handlers, drains and long work.
 
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{HoldError, LockError, MemoryMaster, Redlock};
+use redquorum::{MemoryMaster, Redlock};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -12,8 +11,8 @@ use super::ports::stoppable::run_or_skip;
 use super::ports::unstoppable;
 use crate::helpers::*;
 
-const TTL: Duration = Duration::from_secs(10);
-const OLD_TTL: Duration = Duration::from_secs(15 * 60);
+pub(super) const TTL: Duration = Duration::from_secs(10);
+pub(super) const OLD_TTL: Duration = Duration::from_secs(15 * 60);
 
 /// `run_or_skip` with the change that the page advises for a web handler.
 async fn spawn_or_skip(
@@ -29,12 +28,12 @@ async fn spawn_or_skip(
     }
 }
 
-async fn attempt(redlock: &Redlock) -> anyhow::Result<bool> {
+pub(super) async fn attempt(redlock: &Redlock) -> anyhow::Result<bool> {
     run_or_skip(redlock, KEY, async { Ok(()) }).await
 }
 
 /// Makes an attempt every second, and returns how long it took until one ran.
-async fn time_to_run(redlock: &Redlock) -> Duration {
+pub(super) async fn time_to_run(redlock: &Redlock) -> Duration {
     let began = Instant::now();
     while !matches!(attempt(redlock).await, Ok(true)) {
         assert!(began.elapsed() < 2 * OLD_TTL, "it never runs");
@@ -99,64 +98,6 @@ async fn a_minimum_hold_replaces_a_key_that_was_never_deleted() {
         .await
         .unwrap();
     assert_eq!(work + time_to_run(&redlock).await, OLD_TTL + ms(500));
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_old_key_is_busy_until_it_expires_and_lengthens_no_quarantine() {
-    let (masters, redlock) = masters_and_client::<1>();
-    masters[0].set(KEY, "1", Some(OLD_TTL));
-    assert!(!attempt(&redlock).await.unwrap());
-    assert_eq!(time_to_run(&redlock).await, OLD_TTL);
-
-    restart(&masters[0]);
-    let restarted = Instant::now();
-    assert!(attempt(&redlock).await.unwrap());
-    assert_eq!(restarted.elapsed().as_secs(), TTL.as_secs());
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_old_key_that_has_no_expiry_yet_is_an_error() {
-    let (masters, redlock) = masters_and_client::<1>();
-    masters[0].set(KEY, "1", None);
-    let error = attempt(&redlock).await.unwrap_err();
-    assert_matches!(
-        error.downcast(),
-        Ok(HoldError::<anyhow::Result<()>>::Lock(
-            LockError::NotALock { .. }
-        ))
-    );
-    masters[0].set(KEY, "1", Some(OLD_TTL));
-    assert!(!attempt(&redlock).await.unwrap());
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_long_pause_ends_with_the_removal_of_max_ttl() {
-    let masters = masters::<1>();
-    let before = builder(&masters).max_ttl(OLD_TTL).build().unwrap();
-    for (client, pause) in [(before, OLD_TTL), (redlock(&masters), TTL)] {
-        restart(&masters[0]);
-        assert_eq!(time_to_run(&client).await.as_secs(), pause.as_secs());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s13_a_restart_during_the_removal_of_max_ttl_gives_no_second_holder() {
-    for count in [1, 3] {
-        // A guard that is not extended stands for a holder that can't put its key back.
-        for is_extended in [true, false] {
-            let masters = &masters::<3>()[..count];
-            let holder = builder(masters).max_ttl(OLD_TTL).build().unwrap();
-            let mut request = holder.lock(KEY);
-            if is_extended {
-                request = request.auto_extend().max_hold(OLD_TTL);
-            }
-            let guard = request.try_once().await.unwrap();
-            masters.iter().for_each(restart);
-            let taken = time_to_run(&redlock(masters)).await;
-            assert!(!guard.is_valid(), "two holders after {taken:?}");
-            assert_eq!(taken > OLD_TTL, is_extended, "{taken:?}");
-        }
-    }
 }
 
 #[tokio::test(start_paused = true)]

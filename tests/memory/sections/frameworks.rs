@@ -9,7 +9,7 @@ use axum::routing::post;
 use redquorum::{HoldError, LeaseHandle, Redlock, Wait};
 use tonic::{Code, Request, Status};
 
-use crate::helpers::{masters, ms, redlock};
+use crate::helpers::{masters, ms};
 
 #[derive(Debug, thiserror::Error)]
 enum ShopError {
@@ -203,18 +203,4 @@ async fn each_section_returns_its_value_its_error_or_that_the_lock_is_busy() {
         ];
         assert_eq!(values, [(code == Code::Ok).then_some(7); 5]);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_error_without_its_value_still_says_whether_the_section_ended() {
-    let masters = masters::<1>();
-    let section = async |_| {
-        masters[0].wipe();
-        7
-    };
-    let error = redlock(&masters).lock("a").hold(section).await.unwrap_err();
-    let text = error.to_string();
-    let error = error.without_value();
-    assert_eq!(error.to_string(), text);
-    assert_eq!(error.into_value(), Some(()));
 }

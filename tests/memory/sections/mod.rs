@@ -1,5 +1,5 @@
 //! Work that runs under a lock.
 
 mod frameworks;
-pub(crate) mod hold;
-mod run;
+pub(crate) mod run_and_hold;
+mod spawned;

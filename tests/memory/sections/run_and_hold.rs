@@ -1,5 +1,7 @@
-//! A section that runs under a lock.
+//! `run` and `hold`: sections that run in their caller's task, their results, and the loss of their
+//! lock.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -243,4 +245,50 @@ async fn a_handle_that_outlives_the_section_says_that_it_is_over() {
     assert!(lease.lost_token().is_cancelled());
     assert_eq!(lease.lost().await, LossReason::Released);
     assert_eq!(lease.resource(), KEY.as_bytes());
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_question_mark_is_enough_whatever_the_value() -> anyhow::Result<()> {
+    let redlock = redlock(&masters::<1>());
+    let text = String::from("borrowed");
+    let borrowed = redlock.lock(KEY).run(async |_| anyhow::Ok(&text)).await?;
+    let local = redlock
+        .lock(KEY)
+        .shared()
+        .run(async |_| Ok::<_, Error>(Rc::new(7)))
+        .await?;
+    assert_eq!((borrowed.as_str(), *local), ("borrowed", 7));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_is_an_error_unless_the_section_has_its_own() {
+    for fails in [false, true] {
+        let masters = masters::<3>();
+        let request = redlock(&masters).lock(KEY).finish_on_loss();
+        let result = request.run(async |lease| {
+            masters.iter().for_each(MemoryMaster::wipe);
+            lease.lost().await;
+            if fails { Err(Error::Declined) } else { Ok(7) }
+        });
+        match result.await {
+            Err(Error::Declined) => assert!(fails),
+            Err(Error::Lock(HoldError::Lost { value, .. })) => assert!(!fails && value.is_some()),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_without_its_value_still_says_whether_the_section_ended() {
+    let masters = masters::<1>();
+    let section = async |_| {
+        masters[0].wipe();
+        7
+    };
+    let error = redlock(&masters).lock("a").hold(section).await.unwrap_err();
+    let text = error.to_string();
+    let error = error.without_value();
+    assert_eq!(error.to_string(), text);
+    assert_eq!(error.into_value(), Some(()));
 }

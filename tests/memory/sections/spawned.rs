@@ -1,47 +1,14 @@
-//! `run` and `run_spawned`: sections that return a `Result`, or that outlive their caller.
+//! `run_spawned`: sections that have their own task and outlive their caller.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 
-use redquorum::{HoldError, LeaseHandle, MemoryMaster, Outcome};
+use redquorum::{LeaseHandle, Outcome};
 use tokio::time::{sleep, timeout};
 
 use crate::helpers::{Error, KEY, assert_no_keys, masters, ms, redlock};
 use crate::support::time::MINUTE;
-
-#[tokio::test(start_paused = true)]
-async fn one_question_mark_is_enough_whatever_the_value() -> anyhow::Result<()> {
-    let redlock = redlock(&masters::<1>());
-    let text = String::from("borrowed");
-    let borrowed = redlock.lock(KEY).run(async |_| anyhow::Ok(&text)).await?;
-    let local = redlock
-        .lock(KEY)
-        .shared()
-        .run(async |_| Ok::<_, Error>(Rc::new(7)))
-        .await?;
-    assert_eq!((borrowed.as_str(), *local), ("borrowed", 7));
-    Ok(())
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_loss_is_an_error_unless_the_section_has_its_own() {
-    for fails in [false, true] {
-        let masters = masters::<3>();
-        let request = redlock(&masters).lock(KEY).finish_on_loss();
-        let result = request.run(async |lease| {
-            masters.iter().for_each(MemoryMaster::wipe);
-            lease.lost().await;
-            if fails { Err(Error::Declined) } else { Ok(7) }
-        });
-        match result.await {
-            Err(Error::Declined) => assert!(fails),
-            Err(Error::Lock(HoldError::Lost { value, .. })) => assert!(!fails && value.is_some()),
-            other => panic!("{other:?}"),
-        }
-    }
-}
 
 async fn two_writes(lease: &LeaseHandle, writes: &AtomicU32) -> Result<(), Error> {
     writes.fetch_add(1, SeqCst);

@@ -1,0 +1,66 @@
+//! The change from the old lock, as `docs/migrating.md` describes it: the keys that it leaves, and
+//! the removal of `max_ttl`.
+
+use redquorum::{HoldError, LockError};
+use tokio::time::Instant;
+
+use super::stoppable::{OLD_TTL, TTL, attempt, time_to_run};
+use crate::helpers::*;
+
+#[tokio::test(start_paused = true)]
+async fn an_old_key_is_busy_until_it_expires_and_lengthens_no_quarantine() {
+    let (masters, redlock) = masters_and_client::<1>();
+    masters[0].set(KEY, "1", Some(OLD_TTL));
+    assert!(!attempt(&redlock).await.unwrap());
+    assert_eq!(time_to_run(&redlock).await, OLD_TTL);
+
+    restart(&masters[0]);
+    let restarted = Instant::now();
+    assert!(attempt(&redlock).await.unwrap());
+    assert_eq!(restarted.elapsed().as_secs(), TTL.as_secs());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_key_that_has_no_expiry_yet_is_an_error() {
+    let (masters, redlock) = masters_and_client::<1>();
+    masters[0].set(KEY, "1", None);
+    let error = attempt(&redlock).await.unwrap_err();
+    assert_matches!(
+        error.downcast(),
+        Ok(HoldError::<anyhow::Result<()>>::Lock(
+            LockError::NotALock { .. }
+        ))
+    );
+    masters[0].set(KEY, "1", Some(OLD_TTL));
+    assert!(!attempt(&redlock).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_long_pause_ends_with_the_removal_of_max_ttl() {
+    let masters = masters::<1>();
+    let before = builder(&masters).max_ttl(OLD_TTL).build().unwrap();
+    for (client, pause) in [(before, OLD_TTL), (redlock(&masters), TTL)] {
+        restart(&masters[0]);
+        assert_eq!(time_to_run(&client).await.as_secs(), pause.as_secs());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s13_a_restart_during_the_removal_of_max_ttl_gives_no_second_holder() {
+    for count in [1, 3] {
+        // A guard that is not extended stands for a holder that can't put its key back.
+        for is_extended in [true, false] {
+            let masters = &masters::<3>()[..count];
+            let holder = builder(masters).max_ttl(OLD_TTL).build().unwrap();
+            let mut request = holder.lock(KEY);
+            if is_extended {
+                request = request.auto_extend().max_hold(OLD_TTL);
+            }
+            let guard = request.try_once().await.unwrap();
+            masters.iter().for_each(restart);
+            let taken = time_to_run(&redlock(masters)).await;
+            assert!(!guard.is_valid(), "two holders after {taken:?}");
+            assert_eq!(taken > OLD_TTL, is_extended, "{taken:?}");
+        }
+    }
+}
