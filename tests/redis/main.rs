@@ -25,6 +25,7 @@ mod config;
 mod connect;
 mod connection;
 mod credentials;
+mod crossslot;
 mod election;
 mod extension;
 mod failover;

@@ -310,3 +310,15 @@ async fn without_scripts_and_del_a_release_is_stored_so_that_the_server_can_rest
     server.restart().await;
     assert_eq!(server.ask::<String>("GET a").await, "other");
 }
+
+#[tokio::test]
+async fn no_permission_is_advised_for_scripts_that_were_renamed() {
+    let renamed = ["EVAL", "EVALSHA", "SCRIPT"].map(|name| ["--rename-command", name, ""]);
+    let server = Server::start_with(renamed.as_flattened()).await;
+    let redlock = cold(patient(server.builder()));
+    let states = redlock.masters().await.to_string();
+    assert!(
+        states.contains("renaming") && !states.contains("+eval"),
+        "{states}"
+    );
+}

@@ -2,6 +2,7 @@
 
 use redquorum::{ExtendError, LockError, Redlock, Wait};
 
+use super::users::redlock;
 use crate::support::client::{cold, connect, patient, until_all_vote};
 use crate::support::imitation::Imitation;
 use crate::support::kind::Kind;
@@ -123,13 +124,18 @@ async fn without_lua_what_needs_scripts_fails_at_once_and_names_the_cause() {
 }
 
 #[tokio::test]
-async fn no_permission_is_advised_for_scripts_that_were_renamed() {
-    let renamed = ["EVAL", "EVALSHA", "SCRIPT"].map(|name| ["--rename-command", name, ""]);
-    let server = Server::start_with(renamed.as_flattened()).await;
-    let redlock = cold(patient(server.builder()));
-    let states = redlock.masters().await.to_string();
-    assert!(
-        states.contains("renaming") && !states.contains("+eval"),
-        "{states}"
-    );
+#[ignore = "needs Redis 8.4: scripts/test-servers"]
+async fn delex_replaces_scripts() {
+    let server = Server::start().await;
+    server
+        .run("ACL SETUSER redquorum on >password ~lock:* +set +get +delex")
+        .await;
+    let redlock = redlock(&server);
+    let lock = redlock.lock("a").await.unwrap();
+    lock.extend(10 * SECOND).await.unwrap();
+    assert_eq!(lock.release().await.unwrap().removed, 1);
+    let lock = redlock.lock("a").try_once().await.unwrap();
+    server.run("SET lock:a other").await;
+    lock.release().await.unwrap_err();
+    assert_eq!(server.ask::<String>("GET lock:a").await, "other");
 }

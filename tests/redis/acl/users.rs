@@ -40,7 +40,7 @@ fn builder(address: impl std::fmt::Display) -> Builder {
 }
 
 /// It is cold, because a health check would try commands that the user lacks.
-fn redlock(server: &Server) -> Redlock {
+pub(super) fn redlock(server: &Server) -> Redlock {
     cold(patient(builder(server.addr())))
 }
 
@@ -328,23 +328,6 @@ async fn the_documented_lines_work_in_the_configuration_of_a_cluster_node() {
     }
     redlock.lock("a").await.unwrap().release().await.unwrap();
     assert_eq!(denied(&server).await, 0);
-}
-
-#[tokio::test]
-#[ignore = "needs Redis 8.4: scripts/test-servers"]
-async fn delex_replaces_scripts() {
-    let server = Server::start().await;
-    server
-        .run("ACL SETUSER redquorum on >password ~lock:* +set +get +delex")
-        .await;
-    let redlock = redlock(&server);
-    let lock = redlock.lock("a").await.unwrap();
-    lock.extend(10 * SECOND).await.unwrap();
-    assert_eq!(lock.release().await.unwrap().removed, 1);
-    let lock = redlock.lock("a").try_once().await.unwrap();
-    server.run("SET lock:a other").await;
-    lock.release().await.unwrap_err();
-    assert_eq!(server.ask::<String>("GET lock:a").await, "other");
 }
 
 /// Each process has the lock's queue on one master, and probes that master while it waits.

@@ -2,8 +2,8 @@
 
 mod batches;
 mod client_names;
-mod dials;
 pub mod first_locks;
 mod lost_replies;
 mod order;
 mod reconnects;
+mod stalls;

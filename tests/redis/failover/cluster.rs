@@ -6,10 +6,10 @@ use std::time::Instant;
 use redquorum::{Builder, Inspection, LockError, Redlock, Wait};
 use tokio::task::JoinHandle;
 
-use super::discovery::both_acquire;
 use super::sentinel::{Failure, Last, works};
+use super::{both_acquire, never_timing_out};
 use crate::support::bus::Bus;
-use crate::support::client::{cold, connect, patient, until_all_vote};
+use crate::support::client::{cold, connect, patient, until_all_vote, until_health};
 use crate::support::kind::Kind;
 use crate::support::port::Port;
 use crate::support::server::Server;
@@ -324,4 +324,64 @@ async fn long_s14_a_cluster_grows_to_seven_shards_and_shrinks_to_one() {
         );
     }
     held.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_silent_first_node_does_not_hold_up_discovery() {
+    let mut shards = Shards::start(3, 0).await;
+    let builder = never_timing_out().cluster(shards.urls(), 3);
+    let running = connect(builder.clone()).await;
+    shards.nodes[0].stop();
+    both_acquire(&running, &builder).await;
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_any_one_cluster_node_may_fail() {
+    let mut shards = Shards::start(3, 0).await;
+    let bus = Bus::of(&shards).await;
+    let builder = Redlock::builder()
+        .restart_quarantine(false)
+        .cluster(shards.urls(), 3);
+    let running = connect(builder.clone()).await;
+    // A restart comes last, because the node forgets its relay.
+    for failure in Failure::ALL.into_iter().rev() {
+        for node in &mut shards.nodes {
+            match failure {
+                Failure::Killed => node.kill(),
+                Failure::Stopped => node.stop(),
+                Failure::CutOff => bus.cut_off(node).await,
+            }
+            both_acquire(&running, &builder).await;
+            until_health(&running, |states| states.voting() == 2).await;
+            both_acquire(&running, &builder).await;
+            match failure {
+                Failure::Killed => node.restart().await,
+                Failure::Stopped => node.cont(),
+                Failure::CutOff => bus.heal(),
+            }
+            until_all_vote(&running).await;
+        }
+    }
+}
+
+/// The only voter slot, 8192, is on the second shard. Its primary is also the only seed.
+#[tokio::test]
+async fn an_idle_client_leaves_a_primary_that_is_cut_off_from_its_cluster() {
+    let shards = Shards::start(3, 1).await;
+    let old = &shards.nodes[1];
+    let bus = Bus::of(&shards).await;
+    let replica = shards.replica_of(old).await;
+    let redlock = connect(support::builder().cluster([old.url()], 1)).await;
+    bus.cut_off(old).await;
+    replica.run("CLUSTER FAILOVER TAKEOVER").await;
+    eventually("the client follows", async || {
+        !replica
+            .ask::<String>("CLIENT LIST TYPE pubsub")
+            .await
+            .is_empty()
+    })
+    .await;
+    let _lock = redlock.lock("a").await.unwrap();
+    assert_eq!(replica.keys().await.len(), 1);
 }

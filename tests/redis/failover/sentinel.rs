@@ -1,4 +1,4 @@
-//! One group of a primary and its replicas, whose address the sentinels know.
+//! A primary and its replicas behind Sentinel, while the primary or the sentinels fail.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -8,12 +8,14 @@ use redquorum::{Builder, Guard, LeaseHandle, LockError, Redlock, Wait};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::support::client::{cold, patient};
+use super::{both_acquire, never_timing_out};
+use crate::support::client::{cold, connect, patient, until_all_vote, until_unhealthy};
 use crate::support::fleet::Fleet;
+use crate::support::proxy::{Flow, Proxy};
 use crate::support::sentinels::{GROUP, Group, answer, watching};
 use crate::support::server::Server;
 use crate::support::time::SECOND;
-use crate::support::wait::eventually;
+use crate::support::wait::{LONG_TTL, eventually};
 
 const TTL: Duration = Duration::from_secs(2);
 
@@ -240,4 +242,70 @@ async fn sentinels_that_do_not_agree_are_named() {
     }
     let refused = refusal("other").await;
     assert_contains!(refused, "knows no \"other\"");
+}
+
+/// A primary, and three sentinels behind proxies. They can't use the channel on which they would
+/// meet, so the listed ones decide.
+async fn watched() -> (Server, Vec<Server>, Vec<Proxy>, Builder) {
+    let acl = "--user default on nopass ~* resetchannels &redquorum:* +@all";
+    let primary = Server::start_with(&Vec::from_iter(acl.split(' '))).await;
+    let mut sentinels = Vec::new();
+    let mut proxies = Vec::new();
+    for _ in 0..3 {
+        let sentinel = watching(primary.addr().port(), &[]).await;
+        proxies.push(Proxy::in_front_of(sentinel.addr()).await);
+        sentinels.push(sentinel);
+    }
+    let builder =
+        never_timing_out().sentinel(format!("redis://{GROUP}"), proxies.iter().map(Proxy::url));
+    (primary, sentinels, proxies, builder)
+}
+
+#[tokio::test]
+async fn any_one_sentinel_may_fail() {
+    for failure in Failure::ALL {
+        for failing in 0..3 {
+            let (_primary, mut sentinels, proxies, builder) = watched().await;
+            let running = connect(builder.clone()).await;
+            match failure {
+                Failure::Killed => sentinels[failing].kill(),
+                Failure::Stopped => sentinels[failing].stop(),
+                Failure::CutOff => proxies[failing].both(Flow::BlackHole),
+            }
+            both_acquire(&running, &builder).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn all_runtimes_and_reconnects_share_one_connection_to_each_sentinel() {
+    let (mut primary, _sentinels, proxies, builder) = watched().await;
+    let redlock = connect(builder).await;
+    for _ in 0..3 {
+        primary.kill();
+        until_unhealthy(&redlock, &["found at"]).await;
+        primary.restart().await;
+        until_all_vote(&redlock).await;
+    }
+    assert_eq!(
+        proxies.iter().map(Proxy::connections).collect::<Vec<_>>(),
+        [1; 3]
+    );
+}
+
+/// The client can't tell this from a partition in which the other sentinels promote a replica.
+#[tokio::test]
+async fn s13_without_a_majority_of_sentinels_the_primary_has_no_vote_until_they_are_back() {
+    let (_primary, _sentinels, proxies, builder) = watched().await;
+    let redlock = connect(builder).await;
+    let lock = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
+    for proxy in &proxies[1..] {
+        proxy.refuse().await;
+        proxy.reset();
+    }
+    until_unhealthy(&redlock, &["no majority of sentinels"]).await;
+    lock.extend(LONG_TTL).await.unwrap_err();
+    proxies[1].accept().await;
+    until_all_vote(&redlock).await;
+    lock.extend(LONG_TTL).await.unwrap();
 }

@@ -1,6 +1,6 @@
 //! Fencing tokens.
 
 mod counters;
+mod guarded_writes;
 mod processes;
-mod samples;
 mod tokens;

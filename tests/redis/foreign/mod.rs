@@ -3,9 +3,8 @@
 //! The tests have multi-thread runtimes. On any other, their connections would load the library's
 //! one thread, which all tests share.
 
-mod crossslot;
 mod every_operation;
-mod helpers;
+pub mod helpers;
 mod probes_and_stamps;
 mod waiters_and_holders;
 

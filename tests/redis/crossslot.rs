@@ -1,14 +1,16 @@
 //! A sharded service behind one address, which answers `CROSSSLOT`. A cluster node with all slots
 //! imitates it.
+//!
+//! The tests have multi-thread runtimes, for the reason that `foreign/mod.rs` gives.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use redquorum::{Inspection, Redlock};
 
-use super::builder;
-use super::helpers::case::extend;
-use super::helpers::key::kinds;
+use crate::foreign::builder;
+use crate::foreign::helpers::case::extend;
+use crate::foreign::helpers::key::kinds;
 use crate::support::client::connect;
 use crate::support::kind::Kind;
 use crate::support::shards::Shards;
