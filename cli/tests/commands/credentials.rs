@@ -1,7 +1,9 @@
-//! Passwords, password files and certificates.
+//! Passwords and password files.
 
+use crate::config::helpers::row::{SECRET, master};
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
+use crate::support::server::Server;
 
 #[tokio::test]
 async fn a_password_file_is_named_by_flag_variable_or_config_file() {
@@ -37,55 +39,6 @@ async fn a_password_file_is_named_by_flag_variable_or_config_file() {
         .without("hunter");
 }
 
-#[cfg(feature = "tls")]
-#[tokio::test]
-async fn a_private_ca_and_a_client_certificate_are_used() {
-    let authority = crate::support::authority::Authority::new();
-    let files = [
-        authority.certificate("authority"),
-        authority.certificate("here"),
-        authority.key("here"),
-    ];
-    let [ca, cert, key] = files.each_ref().map(|file| file.to_str().unwrap());
-    let port = crate::support::port::free_port().to_string();
-    let _fleet = Fleet::start_with(
-        1,
-        &[
-            "--tls-port",
-            &port,
-            "--tls-ca-cert-file",
-            ca,
-            "--tls-cert-file",
-            cert,
-            "--tls-key-file",
-            key,
-        ],
-    )
-    .await;
-    let host = Host::new(&[format!("rediss://127.0.0.1:{port}")]);
-    let [ca_word, cert_word, key_word] = files.each_ref().map(crate::shell::quoted);
-    let trusting = format!("redquorum --tls-ca-file {ca_word}");
-    host.run(&format!("{trusting} status")).await.gave(69, "");
-    host.run(&format!("{trusting} --tls-cert-file {cert_word} status"))
-        .await
-        .gave(65, "PRIVATE KEY");
-    host.run(&format!(
-        "{trusting} --tls-cert-file {cert_word} --tls-key-file {key_word} run a -- true"
-    ))
-    .await
-    .gave(0, "");
-    host.write("both.pem", host.read(cert) + &host.read(key));
-    host.write(
-        "config.toml",
-        host.read("config.toml") + &format!("tls-ca-file = {ca:?}\ntls-cert-file = 'both.pem'"),
-    );
-    host.run("redquorum run a -- true").await.gave(0, "");
-    let insecure = format!("redquorum status -m 'rediss://127.0.0.1:{port}#insecure'");
-    host.run(&insecure).await.gave(0, "can pose as the server");
-    let strict = host.run(&format!("{insecure} --strict")).await;
-    strict.gave(78, "--accept-risk insecure)");
-}
-
 #[tokio::test]
 async fn a_wrong_password_is_named_as_the_fault() {
     let fleet = Fleet::start_with(1, &["--requirepass", "right"]).await;
@@ -102,4 +55,15 @@ async fn a_wrong_password_is_named_as_the_fault() {
             .gave(status, "WRONGPASS")
             .without("hunter2");
     }
+}
+
+/// After some refused logins, the pause before the next dial is longer than this TTL.
+#[tokio::test]
+async fn a_wrong_password_is_named_although_the_attempts_use_up_their_validity() {
+    let server = Server::start_with(&["--requirepass", SECRET]).await;
+    let host = Host::new(&[]);
+    let wrong = master(format!("redis://:old@{}", server.addr()));
+    host.write("config.toml", wrong + "ttl = '1s'\nmaster-timeout = '1s'\n");
+    let ran = host.run("redquorum run job -w 15 --json -- true").await;
+    ran.gave(69, "WRONGPASS").without("the masters took");
 }

@@ -75,16 +75,6 @@ async fn data_in_place_of_the_fencing_counter_ends_the_wait() {
 }
 
 #[tokio::test]
-async fn quiet_does_not_hide_that_a_key_may_be_no_lock() {
-    let (host, fleet) = Host::with_masters(1).await;
-    fleet.run("SETEX cart 600 private").await;
-    host.run("redquorum run cart --once-per 1h -q -w 0s -- true")
-        .await
-        .gave(75, "another library")
-        .without("private");
-}
-
-#[tokio::test]
 async fn a_bare_uuid_is_not_shown() {
     let (host, fleet) = Host::with_masters(3).await;
     let uuid = "0123456789ab4cde8f0123456789abcd";

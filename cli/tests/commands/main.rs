@@ -29,6 +29,8 @@ mod supervision;
 mod system_limits;
 mod terminal;
 mod time_limit;
+#[cfg(feature = "tls")]
+mod tls;
 mod top;
 mod waiting;
 

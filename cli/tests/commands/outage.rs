@@ -1,40 +1,11 @@
-//! With default settings, a master that hangs or restarts keeps no job from starting or running.
+//! A running job whose master restarts or refuses writes.
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use tokio::time::timeout;
 
 use crate::shell::Host;
-use crate::support::proxy::Flow;
 use crate::support::wait::eventually;
-
-#[tokio::test]
-async fn p2_one_of_six_hosts_runs_the_job_beside_a_hung_master() {
-    let (host, mut fleet) = Host::with_masters(3).await;
-    let proxies = fleet.proxies().await;
-    for proxy in &proxies {
-        proxy.requests(Flow::Delay(Duration::from_millis(10)));
-    }
-    fleet[2].stop();
-    for job in 0..5 {
-        let line = format!("run job{job} --once-per 366d --wait 0s -- echo runs");
-        let hosts = join_all((0..6).map(async |number| {
-            // Hosts are close to different masters, so votes are often split.
-            let mut urls = fleet.urls();
-            urls[number % 2] = proxies[number % 2].url();
-            host.run(&format!("redquorum -m {} {line}", urls.join(",")))
-                .await
-        }))
-        .await;
-        let mut results: Vec<_> = hosts
-            .iter()
-            .map(|ran| (ran.status, ran.out == "runs\n"))
-            .collect();
-        results.retain(|result| *result != (Some(75), false));
-        assert_eq!(results, [(Some(0), true)], "{hosts:#?}");
-    }
-}
 
 #[tokio::test]
 async fn p1_a_job_survives_a_restart_that_leaves_connections_half_open() {
@@ -63,4 +34,15 @@ async fn p1_a_job_survives_a_restart_that_leaves_connections_half_open() {
     assert!(fleet[0].get("a").await.is_some());
     host.write("stop", "");
     assert_eq!(run.status().await, Some(0));
+}
+
+#[tokio::test]
+async fn a_job_that_is_ended_for_lack_of_extensions_names_the_fault() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let refusing = async {
+        host.pid("pid").await;
+        fleet[0].run("CONFIG SET min-replicas-to-write 1").await;
+    };
+    let (ran, ()) = tokio::join!(host.run("redquorum run a -- sh idle"), refusing);
+    ran.gave(74, "NOREPLICAS");
 }

@@ -1,22 +1,6 @@
-//! How the TTL and the minimum hold of `run` affect the restart quarantine.
+//! How the TTL of `run` affects the restart quarantine.
 
 use crate::shell::Host;
-
-#[tokio::test]
-async fn a_long_minimum_hold_works_as_soon_as_status_is_healthy() {
-    let (host, fleet) = Host::with_masters(3).await;
-    host.write("config.toml", format!("masters = {:?}", fleet.urls()));
-    host.run("until redquorum status | grep '3 of 3'; do sleep 0.3; done")
-        .await
-        .gave(0, "");
-    let nightly = "redquorum run nightly --wait 0s --min-hold 23h -- echo done";
-    host.run(nightly).await.gave(0, "done");
-    host.run(nightly).await.gave(75, "").without("done");
-    host.run("redquorum who nightly").await.gave(0, "22h 59m");
-    host.run("redquorum run other --wait 0s -- echo done")
-        .await
-        .gave(0, "done");
-}
 
 #[tokio::test]
 async fn a_ttl_of_days_needs_no_other_setting() {

@@ -260,14 +260,3 @@ async fn a_script_that_traps_an_interrupt_leaves_no_worker() {
     assert_eq!(run.status().await, Some(1));
     assert!(!is_running(pid));
 }
-
-#[tokio::test]
-async fn a_job_that_is_ended_for_lack_of_extensions_names_the_fault() {
-    let (host, fleet) = Host::with_masters(1).await;
-    let refusing = async {
-        host.pid("pid").await;
-        fleet[0].run("CONFIG SET min-replicas-to-write 1").await;
-    };
-    let (ran, ()) = tokio::join!(host.run("redquorum run a -- sh idle"), refusing);
-    ran.gave(74, "NOREPLICAS");
-}

@@ -1,7 +1,7 @@
 //! The command on a pseudo-terminal, mostly under an interactive bash.
 
 use crate::once::markers::store_markers;
-use crate::pty::{CTRL_C, CTRL_Z, PROMPT, Terminal};
+use crate::pty::{CTRL_C, CTRL_Q, CTRL_S, CTRL_Z, PROMPT, Terminal};
 use crate::shell::Host;
 use crate::support::process::is_running;
 use crate::support::wait::eventually;
@@ -175,4 +175,19 @@ async fn each_scan_shows_its_progress_on_a_terminal_and_erases_it() {
     terminal
         .send("redquorum list x --json\n", "--json\r\n{")
         .await;
+}
+
+/// Unlike in the table of faults, this terminal is the job's controlling terminal.
+#[tokio::test]
+async fn after_ctrl_s_a_lost_lock_ends_the_job_and_ctrl_q_shows_the_prompt() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let mut terminal = Terminal::open(&host).await;
+    let line = "redquorum run a --ttl 1h --verbose -- sh idle\n";
+    terminal.send(line, "").await;
+    let pid = host.pid("pid").await;
+    terminal.send(CTRL_S, "").await;
+    fleet[0].wipe().await;
+    eventually("the job ends", async || !is_running(pid)).await;
+    terminal.send(CTRL_Q, "").await;
+    terminal.expect_status(74).await;
 }

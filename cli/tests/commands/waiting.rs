@@ -57,32 +57,6 @@ async fn a_waiter_says_what_it_waits_for() {
 }
 
 #[tokio::test]
-async fn a_nested_run_is_refused_only_if_it_would_deadlock() {
-    let (host, _fleet) = Host::with_masters(3).await;
-    for (outer, inner, deadlocks) in [
-        ("a", "a -q", true),
-        ("a -- redquorum run b", "a", true),
-        ("a --shared", "a", true),
-        ("a", "a --shared", true),
-        ("a --permits 1", "a --permits 1", true),
-        ("a --permits 2", "a --permits 2", false),
-        ("a --shared", "a --shared", false),
-        ("a", "a --key-prefix other:", false),
-    ] {
-        let ran = host
-            .run(&format!(
-                "redquorum run {outer} -- redquorum run {inner} -- echo ran"
-            ))
-            .await;
-        if deadlocks {
-            ran.gave(75, "deadlock");
-        } else {
-            ran.gave(0, "ran");
-        }
-    }
-}
-
-#[tokio::test]
 async fn a_refused_or_cancelled_run_leaves_no_key() {
     let (host, fleet) = Host::with_masters(1).await;
     host.run("redquorum run load-scripts -- true")

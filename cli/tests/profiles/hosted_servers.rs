@@ -1,4 +1,5 @@
-//! What works on each imitated server and under each ACL, and whether `status` predicts it.
+//! What works on each imitated server and under each ACL, whether `status` predicts it, and what
+//! `run` says about it.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,10 @@ use futures::future::join_all;
 
 use crate::feature::Feature;
 use crate::profile::{Profile, Rented};
+use crate::shell::Host;
 use crate::site::Site;
+use crate::support::fleet::Fleet;
+use crate::support::imitation::Imitation;
 
 /// Compares the table, the prediction of `status` and what happens. Then follows the advice of
 /// `status`.
@@ -196,5 +200,46 @@ async fn status_notices_renamed_commands_and_keys_that_scripts_may_not_use() {
             .status()
             .await;
         assert!(status.names(complaint), "{status:?}");
+    }
+}
+
+#[tokio::test]
+async fn run_warns_of_a_master_that_hides_its_identity_or_promotions() {
+    let fleet = Fleet::start(1).await;
+    let without_ids = Imitation::without(&["run_id", "master_replid", "master_replid2"]);
+    for imitation in [Imitation::DRAGONFLY, without_ids] {
+        let address = imitation.in_front_of(fleet[0].addr()).await;
+        let host = Host::new(&[format!("redis://{address}")]);
+        let ran = host.run("redquorum run a --shared -- true").await;
+        ran.gave(0, "two holders");
+        let ran = host.run("redquorum run a --shared -q -- true").await;
+        assert_eq!(ran.gave(0, "").err, "");
+    }
+}
+
+#[tokio::test]
+async fn a_server_without_ids_runs_jobs_without_a_token_and_a_missing_command_ends_the_wait() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let kvrocks = Imitation::KVROCKS.in_front_of(fleet[0].addr()).await;
+    for flags in ["", "--once-per 1d"] {
+        let run = format!("redquorum run a -m redis://{kvrocks} {flags} -- true");
+        host.run(&run).await.gave(0, "has no fencing token");
+    }
+    fleet[0].run("ACL SETUSER default -hincrby").await;
+    for flags in ["", "--quiet", "--once a"] {
+        let run = format!("redquorum run a {flags} -- true");
+        host.run(&run).await.gave(69, "+hincrby");
+    }
+}
+
+#[tokio::test]
+async fn the_log_names_each_optional_command_that_is_refused() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let acl = "ACL SETUSER default -client|tracking -subscribe -script";
+    fleet[0].run(acl).await;
+    let mut ran = host.run("redquorum run job --verbose -- true").await;
+    for command in ["CLIENT TRACKING", "SUBSCRIBE", "SCRIPT LOAD"] {
+        let line = format!("the server refused the optional command {command} cause=");
+        ran = ran.gave(0, &line);
     }
 }

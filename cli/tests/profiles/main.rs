@@ -14,8 +14,8 @@ mod permanent_faults;
 #[path = "../commands/helpers/shell.rs"]
 mod shell;
 #[cfg(feature = "tls")]
-mod tls;
-#[cfg(feature = "tls")]
 mod troubleshooting;
+#[cfg(feature = "tls")]
+mod untrusted_certificates;
 
 use helpers::{feature, profile, site};

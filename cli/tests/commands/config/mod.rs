@@ -11,31 +11,6 @@ mod wrong_server;
 use crate::shell::Host;
 
 #[tokio::test]
-async fn a_list_means_the_same_in_a_flag_a_variable_and_a_file() {
-    let (host, fleet) = Host::with_masters(3).await;
-    for separator in [",", ", ", ";", " ", "\r\n"] {
-        let list = fleet.urls().join(separator) + separator;
-        host.write(
-            "list.toml",
-            format!("\u{feff}masters = {list:?}\r\nmax_ttl = '1m'\r\nwait = 'forever'"),
-        );
-        for command in [
-            format!("redquorum -m '{list}'"),
-            format!("REDQUORUM_MASTERS='{list}' redquorum"),
-            "redquorum -c list.toml".into(),
-        ] {
-            let status = host.run(&format!("{command} status --json")).await.json();
-            let masters = status["masters"].as_array().unwrap().iter();
-            let addresses = masters.map(|master| master["address"].as_str().unwrap());
-            assert!(
-                addresses.eq(fleet.iter().map(|server| server.addr().to_string())),
-                "{status}"
-            );
-        }
-    }
-}
-
-#[tokio::test]
 async fn max_pause_comes_from_the_flag_or_else_the_variable_or_else_the_file() {
     let (host, fleet) = Host::with_masters(1).await;
     let masters = fleet.urls();
@@ -194,25 +169,6 @@ async fn a_setting_in_both_spellings_is_blamed_on_its_second_line() {
 async fn a_missing_subcommand_lists_no_internal_one() {
     let ran = Host::new(&[]).run("redquorum").await;
     ran.gave(2, "unlock").without("watchdog");
-}
-
-#[tokio::test]
-async fn cluster_nodes_with_different_databases_are_refused() {
-    let host = Host::new(&[]);
-    for nodes in [
-        "redis://:hunter2@127.0.0.1:1/2, redis://127.0.0.1:2",
-        "redis://127.0.0.1:2, redis://:hunter2@127.0.0.1:1/2",
-        "redis://127.0.0.1:1, redis://127.0.0.1:1/2",
-    ] {
-        let config = format!("cluster = {{ nodes = ['{nodes}'], masters = 3 }}");
-        host.write("config.toml", config);
-        // An empty name is refused before anything is sent.
-        host.run("redquorum run '' -- true")
-            .await
-            .gave(65, "same database")
-            .gave(65, "127.0.0.1:1")
-            .without("hunter2");
-    }
 }
 
 /// Only the ports are replaced. The masters have just started, so this waits for their quarantine.

@@ -1,6 +1,7 @@
-//! What people paste from other clients and platforms in place of a URL.
+//! URLs and lists of them, and what people paste from other clients and platforms in their place.
 
 use super::helpers::row::{Row, User, assert_no_flaws, master, request};
+use crate::shell::Host;
 use crate::support::server::Server;
 
 const URL: &str = "redis://:S3CRET@HOST";
@@ -74,5 +75,49 @@ async fn what_is_harmless_works_as_it_was_pasted() {
         assert_eq!(request(&redlock, "job").await, Ok(()), "{pasted}");
         let commands = "redquorum run job -- true && redquorum status";
         user.host.run(commands).await.gave(0, "1 of 1 masters vote");
+    }
+}
+
+#[tokio::test]
+async fn a_list_means_the_same_in_a_flag_a_variable_and_a_file() {
+    let (host, fleet) = Host::with_masters(3).await;
+    for separator in [",", ", ", ";", " ", "\r\n"] {
+        let list = fleet.urls().join(separator) + separator;
+        host.write(
+            "list.toml",
+            format!("\u{feff}masters = {list:?}\r\nmax_ttl = '1m'\r\nwait = 'forever'"),
+        );
+        for command in [
+            format!("redquorum -m '{list}'"),
+            format!("REDQUORUM_MASTERS='{list}' redquorum"),
+            "redquorum -c list.toml".into(),
+        ] {
+            let status = host.run(&format!("{command} status --json")).await.json();
+            let masters = status["masters"].as_array().unwrap().iter();
+            let addresses = masters.map(|master| master["address"].as_str().unwrap());
+            assert!(
+                addresses.eq(fleet.iter().map(|server| server.addr().to_string())),
+                "{status}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn cluster_nodes_with_different_databases_are_refused() {
+    let host = Host::new(&[]);
+    for nodes in [
+        "redis://:hunter2@127.0.0.1:1/2, redis://127.0.0.1:2",
+        "redis://127.0.0.1:2, redis://:hunter2@127.0.0.1:1/2",
+        "redis://127.0.0.1:1, redis://127.0.0.1:1/2",
+    ] {
+        let config = format!("cluster = {{ nodes = ['{nodes}'], masters = 3 }}");
+        host.write("config.toml", config);
+        // An empty name is refused before anything is sent.
+        host.run("redquorum run '' -- true")
+            .await
+            .gave(65, "same database")
+            .gave(65, "127.0.0.1:1")
+            .without("hunter2");
     }
 }

@@ -6,8 +6,10 @@ use futures::future::join_all;
 
 use super::helpers::peers::{answering, listen, relay};
 use super::helpers::row::{Row, SECRET, assert_no_flaws, master};
+use crate::pty::Terminal;
 use crate::shell::Host;
 use crate::support::authority::Authority;
+use crate::support::fleet::Fleet;
 use crate::support::port::Port;
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
@@ -265,13 +267,28 @@ async fn a_sentinel_as_a_master_is_not_blamed_on_an_acl() {
     ran.gave(69, "it is a sentinel").without("ACL");
 }
 
-/// After some refused logins, the pause before the next dial is longer than this TTL.
 #[tokio::test]
-async fn a_wrong_password_is_named_although_the_attempts_use_up_their_validity() {
-    let server = Server::start_with(&["--requirepass", SECRET]).await;
-    let host = Host::new(&[]);
-    let wrong = master(format!("redis://:old@{}", server.addr()));
-    host.write("config.toml", wrong + "ttl = '1s'\nmaster-timeout = '1s'\n");
-    let ran = host.run("redquorum run job -w 15 --json -- true").await;
-    ran.gave(69, "WRONGPASS").without("the masters took");
+async fn a_cluster_node_as_a_plain_master_is_not_said_to_have_no_locks() {
+    const FAULT: &str = "one node of a cluster";
+    let (shards, fleet) = tokio::join!(Shards::start(3, 0), Fleet::start(2));
+    // Only one of the nodes has the slot of the key, and answers reads of it.
+    for node in shards.urls() {
+        let host = Host::new(&[node]);
+        for command in ["top -n 1", "top", "top --json", "list", "list --json"] {
+            let ran = host.run(&format!("redquorum {command}")).await;
+            assert_eq!(ran.gave(69, FAULT).out, "");
+        }
+        host.run("redquorum unlock a -y").await.gave(69, "");
+        let who = host.run("redquorum who a --json").await.gave(0, FAULT);
+        assert_eq!(who.json()["state"], "unclear");
+    }
+
+    let host = Host::new(&shards.urls()[..1]);
+    let mut terminal = Terminal::open(&host).await;
+    terminal.send("TERM=xterm redquorum top\n", FAULT).await;
+    terminal.expect_status(69).await;
+    assert!(terminal.is_restored());
+
+    let host = Host::new(&[&fleet.urls()[..], &shards.urls()[..1]].concat());
+    host.run("redquorum list").await.gave(0, "found no locks");
 }

@@ -2,7 +2,7 @@
 
 mod accept_risk;
 mod clients;
-mod run_warnings;
+mod eviction_warning;
 mod strict;
 
 use crate::shell::Host;

@@ -1,15 +1,19 @@
-//! `status --strict` as the check of a deployment. `accept_risk` has the risks that make it fail.
+//! `status --strict` as the check of a deployment, and the risks that make it fail.
 
 use std::time::Duration;
 
 use redquorum::{Builder, Redlock};
+use serde_json::json;
 
 use crate::shell::Host;
 use crate::support::client;
 use crate::support::fleet::Fleet;
+use crate::support::imitation::Imitation;
+use crate::support::program::Program;
+use crate::support::sentinels::{GROUP, Group};
 use crate::support::wait::eventually;
 
-pub(super) const STRICT: &str = "redquorum status --strict";
+const STRICT: &str = "redquorum status --strict";
 
 /// The check that the page for one server gives for its first or second pattern.
 fn line_of_the_manual(pattern: usize) -> &'static str {
@@ -90,4 +94,100 @@ async fn the_quarantine_must_be_on_and_a_missing_quorum_comes_first() {
     assert_eq!(json["unaccepted"][0]["risk"], "no-quarantine");
     fleet[0].kill();
     host.run(STRICT).await.gave(69, "");
+}
+
+/// Checks that this risk alone fails `--strict`, beside the quarantine that test hosts turn off,
+/// and that accepting it by name passes.
+async fn assert_needs(host: &Host, risk: &str) {
+    let strict = format!("{STRICT} --accept-risk no-quarantine");
+    let refused = host.run(&strict).await;
+    refused.gave(78, &format!("--accept-risk no-quarantine,{risk})"));
+    let accepted = host.run(&format!("{strict},{risk}")).await;
+    assert_eq!(accepted.gave(0, "warning: ").err, "");
+    assert_eq!(host.run("redquorum status").await.gave(0, "").err, "");
+}
+
+#[tokio::test]
+async fn the_risks_of_a_server_are_accepted_by_name() {
+    let renamed_del = [
+        "--appendonly",
+        "yes",
+        "--rename-command",
+        "DEL",
+        "",
+        "--lazyfree-lazy-expire",
+        "no",
+    ];
+    for (options, risk) in [
+        (&["--maxmemory-policy", "volatile-lru"][..], "eviction"),
+        (&renamed_del, "expiry"),
+    ] {
+        let fleet = Fleet::start_with(1, options).await;
+        assert_needs(&Host::new(&fleet.urls()), risk).await;
+    }
+
+    let (host, fleet) = Host::with_masters(1).await;
+    for (imitation, risk) in [
+        (Imitation::DRAGONFLY, "identity"),
+        (Imitation::GARNET, "atomicity"),
+    ] {
+        let address = imitation.in_front_of(fleet[0].addr()).await;
+        let host = Host::new(&[format!("redis://{address}")]);
+        let ran = host.run(STRICT).await;
+        ran.gave(78, &format!("--accept-risk {risk})"));
+    }
+    fleet[0].run("ACL SETUSER default -hincrby").await;
+    assert_needs(&host, "permissions").await;
+}
+
+#[tokio::test]
+async fn another_services_prefix_is_accepted_by_name() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let _other = client::connect(fleet.builder().key_prefix("other:")).await;
+    assert_needs(&host, "key-prefix").await;
+}
+
+#[tokio::test]
+async fn the_risks_of_a_failover_are_accepted_by_name() {
+    let mut group = Group::start_as(&Program::redis(), 1, &[]).await;
+    assert_needs(&Host::new(&[group.servers[0].url()]), "failover").await;
+
+    let host = Host::new(&[]);
+    let sentinels = &group.sentinel_urls()[..1];
+    let sentinel =
+        format!("sentinel = [{{ master = 'redis://{GROUP}', sentinels = {sentinels:?} }}]");
+    host.write("config.toml", host.read("config.toml") + &sentinel);
+    group.sentinels[1].kill();
+    group.sentinels[2].kill();
+    assert_needs(&host, "sentinels").await;
+}
+
+#[tokio::test]
+async fn clients_that_disagree_fail_whatever_is_accepted() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let other_database = [format!("{}/1", fleet[0].url())];
+    let _services = [
+        fleet.client().await,
+        client::connect(crate::support::builder().masters(other_database)).await,
+    ];
+    host.run("redquorum status").await.gave(0, "two holders");
+    let known = host.run("redquorum status --accept-risk all").await.err;
+    let all = known
+        .split("any of ")
+        .nth(1)
+        .unwrap()
+        .lines()
+        .next()
+        .unwrap();
+    let strict = format!("{STRICT} --accept-risk '{all}'");
+    let ran = host.run(&strict).await;
+    ran.gave(78, "can't be accepted: a lock can get two holders");
+
+    let json = host
+        .run(&format!("{strict} --json"))
+        .await
+        .gave(78, "")
+        .json();
+    let expected = json!({ "risk": null, "warning": json["warnings"][0] });
+    assert_eq!(json["unaccepted"][0], expected);
 }

@@ -13,6 +13,8 @@ use crate::support::wait::{LIMIT, until};
 
 pub const PROMPT: &str = "ready>";
 pub const CTRL_C: &str = "\x03";
+pub const CTRL_Q: &str = "\x11";
+pub const CTRL_S: &str = "\x13";
 pub const CTRL_Z: &str = "\x1a";
 
 /// A new pseudo-terminal: the user's end, and the path of the programs' end.

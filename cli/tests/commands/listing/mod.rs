@@ -119,31 +119,6 @@ async fn names_and_labels_are_escaped() {
 }
 
 #[tokio::test]
-async fn leftovers_that_block_a_lock_are_shown_and_can_be_unlocked() {
-    let (host, fleet) = Host::with_masters(3).await;
-    for (number, server) in fleet.iter().take(2).enumerate() {
-        let token = format!("h{number}:0123456789ab0000000000004000800000000000000{number}");
-        server.run(&format!("SETEX a 600 {token}")).await;
-    }
-    let run = "redquorum run a -w 0s -- true";
-    host.run(run).await.gave(75, "");
-    for command in ["redquorum who a", "redquorum list"] {
-        host.run(command)
-            .await
-            .gave(0, "h0")
-            .gave(0, "h1")
-            .gave(0, "(leftover)");
-    }
-    let who = host.run("redquorum who a --json").await.json();
-    assert!(
-        who["state"] == "unclear" && who["holders"][0]["state"] == "leftover",
-        "{who}"
-    );
-    host.run("redquorum unlock a -y").await.gave(0, "removed 2");
-    host.run(run).await.gave(0, "");
-}
-
-#[tokio::test]
 async fn a_label_with_colons_is_shown_and_selects_its_holder() {
     let (host, _fleet) = Host::with_masters(1).await;
     let label = "http://[::1]:80/a";

@@ -1,9 +1,6 @@
 //! What `who`, `list` and `unlock` say when the masters differ or can't be read.
 
-use crate::pty::Terminal;
 use crate::shell::Host;
-use crate::support::fleet::Fleet;
-use crate::support::shards::Shards;
 
 #[tokio::test]
 async fn masters_that_cannot_be_read_are_not_said_to_disagree() {
@@ -45,27 +42,26 @@ async fn who_says_that_it_could_not_read_the_permits() {
 }
 
 #[tokio::test]
-async fn a_cluster_node_as_a_plain_master_is_not_said_to_have_no_locks() {
-    const FAULT: &str = "one node of a cluster";
-    let (shards, fleet) = tokio::join!(Shards::start(3, 0), Fleet::start(2));
-    // Only one of the nodes has the slot of the key, and answers reads of it.
-    for node in shards.urls() {
-        let host = Host::new(&[node]);
-        for command in ["top -n 1", "top", "top --json", "list", "list --json"] {
-            let ran = host.run(&format!("redquorum {command}")).await;
-            assert_eq!(ran.gave(69, FAULT).out, "");
-        }
-        host.run("redquorum unlock a -y").await.gave(69, "");
-        let who = host.run("redquorum who a --json").await.gave(0, FAULT);
-        assert_eq!(who.json()["state"], "unclear");
+async fn leftovers_that_block_a_lock_are_shown_and_can_be_unlocked() {
+    let (host, fleet) = Host::with_masters(3).await;
+    for (number, server) in fleet.iter().take(2).enumerate() {
+        let token = format!("h{number}:0123456789ab0000000000004000800000000000000{number}");
+        server.run(&format!("SETEX a 600 {token}")).await;
     }
-
-    let host = Host::new(&shards.urls()[..1]);
-    let mut terminal = Terminal::open(&host).await;
-    terminal.send("TERM=xterm redquorum top\n", FAULT).await;
-    terminal.expect_status(69).await;
-    assert!(terminal.is_restored());
-
-    let host = Host::new(&[&fleet.urls()[..], &shards.urls()[..1]].concat());
-    host.run("redquorum list").await.gave(0, "found no locks");
+    let run = "redquorum run a -w 0s -- true";
+    host.run(run).await.gave(75, "");
+    for command in ["redquorum who a", "redquorum list"] {
+        host.run(command)
+            .await
+            .gave(0, "h0")
+            .gave(0, "h1")
+            .gave(0, "(leftover)");
+    }
+    let who = host.run("redquorum who a --json").await.json();
+    assert!(
+        who["state"] == "unclear" && who["holders"][0]["state"] == "leftover",
+        "{who}"
+    );
+    host.run("redquorum unlock a -y").await.gave(0, "removed 2");
+    host.run(run).await.gave(0, "");
 }

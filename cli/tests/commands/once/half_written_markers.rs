@@ -77,3 +77,15 @@ async fn the_first_notice_names_a_half_written_marker() {
     let is_true = |line: &str| line.contains("half-written") || line.contains("answer");
     assert!(notices.lines().all(is_true), "{notices}");
 }
+
+/// While a master hangs, a run has its lock for a second before it starts.
+#[tokio::test]
+async fn a_run_does_not_take_its_own_lock_for_an_obstacle() {
+    let (host, mut fleet) = Host::with_disks(3).await;
+    fleet[2].stop();
+    in_each_mode(async |job, _| {
+        let ran = run(&host, &format!("{job} -- true")).await.gave(0, "");
+        ran.without("held by").without("half-written");
+    })
+    .await;
+}

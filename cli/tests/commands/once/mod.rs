@@ -1,19 +1,21 @@
-//! `--once`, and what it has in common with `--once-per`.
+//! `--once` and `--once-per`.
 
+mod calendar;
 mod chaos;
-mod done_exit_code;
 mod half_written_markers;
 pub mod markers;
-mod periods;
 mod persistence;
 mod quiet;
 mod time_limit;
 mod until_success;
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use rustix::process::Signal;
 
 use crate::shell::{Host, Ran};
+use crate::support::proxy::Flow;
 
 /// Each kind of schedule, with and without `--until-success`.
 const MODES: [&str; 4] = [
@@ -53,23 +55,6 @@ async fn a_job_runs_once_for_each_name() {
         assert_eq!(again.json()["reason"], "already_ran");
     }
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
-}
-
-/// A function stands in for `date`. It answers only the question for the local month.
-#[tokio::test]
-async fn the_monthly_job_of_the_manual_goes_by_local_time() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    let mut lines = include_str!("../../../../docs/jobs.md").lines();
-    let recipe = lines
-        .find(|line| line.starts_with("redquorum run"))
-        .unwrap();
-    for (month, program_status, status) in [(2, 0, 0), (3, 3, 3), (3, 0, 0), (3, 0, 75), (4, 0, 0)]
-    {
-        host.write("send-invoices", format!("#!/bin/sh\nexit {program_status}"));
-        let date = format!(r#"date() {{ [ "$*" = +%Y-%m ] && echo 2027-0{month}; }}"#);
-        let script = format!("{date}; chmod +x send-invoices; {recipe}");
-        host.run(&script).await.gave(status, "");
-    }
 }
 
 #[tokio::test]
@@ -115,14 +100,63 @@ async fn a_signal_while_waiting_does_not_use_up_the_run() {
     .await;
 }
 
-/// While a master hangs, a run has its lock for a second before it starts.
 #[tokio::test]
-async fn a_run_does_not_take_its_own_lock_for_an_obstacle() {
-    let (host, mut fleet) = Host::with_disks(3).await;
+async fn ten_hosts_run_once_per_period_and_a_failed_run_can_be_repeated() {
+    let (host, _fleet) = Host::with_masters(3).await;
+    // The skew puts the period's boundary half a day from now.
+    let skew =
+        (86_400 + 43_200 - std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() % 86_400) % 86_400;
+    let job = format!(
+        "redquorum run job --once-per 1d --skew {skew}s -q -- sh -c 'echo $REDQUORUM_FENCING_TOKEN >> runs; exit 3'"
+    );
+    let mut all = join_all((0..10).map(|_| host.run(&job))).await;
+    all.sort_by_key(|ran| ran.status);
+    assert!(
+        all[1..]
+            .iter()
+            .all(|ran| ran.status == Some(75) && ran.err.is_empty()),
+        "{all:?}"
+    );
+    host.run(&job).await.gave(75, "");
+    let advice = all[0].err.split_once("period: ").unwrap().1.trim();
+    host.run(&format!("{advice} --yes"))
+        .await
+        .gave(0, "removed 1");
+    host.run(&job).await.gave(3, "");
+    let tokens: Vec<u64> = host
+        .read("runs")
+        .lines()
+        .map(|line| line.parse().unwrap())
+        .collect();
+    assert!(
+        matches!(tokens[..], [first, second] if first < second),
+        "{tokens:?}"
+    );
+}
+
+#[tokio::test]
+async fn p2_one_of_six_hosts_runs_the_job_beside_a_hung_master() {
+    let (host, mut fleet) = Host::with_masters(3).await;
+    let proxies = fleet.proxies().await;
+    for proxy in &proxies {
+        proxy.requests(Flow::Delay(Duration::from_millis(10)));
+    }
     fleet[2].stop();
-    in_each_mode(async |job, _| {
-        let ran = run(&host, &format!("{job} -- true")).await.gave(0, "");
-        ran.without("held by").without("half-written");
-    })
-    .await;
+    for job in 0..5 {
+        let line = format!("run job{job} --once-per 366d --wait 0s -- echo runs");
+        let hosts = join_all((0..6).map(async |number| {
+            // Hosts are close to different masters, so votes are often split.
+            let mut urls = fleet.urls();
+            urls[number % 2] = proxies[number % 2].url();
+            host.run(&format!("redquorum -m {} {line}", urls.join(",")))
+                .await
+        }))
+        .await;
+        let mut results: Vec<_> = hosts
+            .iter()
+            .map(|ran| (ran.status, ran.out == "runs\n"))
+            .collect();
+        results.retain(|result| *result != (Some(75), false));
+        assert_eq!(results, [(Some(0), true)], "{hosts:#?}");
+    }
 }

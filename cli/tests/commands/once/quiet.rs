@@ -105,3 +105,13 @@ async fn quiet_waiters_for_the_result_of_a_run_are_silent() {
     assert_eq!(waiter.status().await, Some(75));
     assert_eq!(host.read("err"), "");
 }
+
+#[tokio::test]
+async fn quiet_does_not_hide_that_a_key_may_be_no_lock() {
+    let (host, fleet) = Host::with_masters(1).await;
+    fleet.run("SETEX cart 600 private").await;
+    host.run("redquorum run cart --once-per 1h -q -w 0s -- true")
+        .await
+        .gave(75, "another library")
+        .without("private");
+}

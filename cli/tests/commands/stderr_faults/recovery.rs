@@ -8,11 +8,8 @@ use rustix::process::Pid;
 use serde_json::Value;
 
 use super::helpers::case::{Case, WARNS};
-use super::helpers::fault::{CTRL_Q, CTRL_S, Fault};
-use crate::pty::Terminal;
-use crate::shell::Host;
+use super::helpers::fault::Fault;
 use crate::support::fleet::Fleet;
-use crate::support::process::is_running;
 use crate::support::wait::eventually;
 
 #[tokio::test]
@@ -60,19 +57,4 @@ fn has_hit_file_limit(pid: Pid) -> bool {
         let pending = u64::from_str_radix(pending.unwrap_or("0").trim(), 16).unwrap();
         pending & (1 << (SIGXFSZ as u32 - 1)) != 0
     })
-}
-
-/// Unlike in the table of faults, this terminal is the job's controlling terminal.
-#[tokio::test]
-async fn after_ctrl_s_a_lost_lock_ends_the_job_and_ctrl_q_shows_the_prompt() {
-    let (host, fleet) = Host::with_masters(1).await;
-    let mut terminal = Terminal::open(&host).await;
-    let line = "redquorum run a --ttl 1h --verbose -- sh idle\n";
-    terminal.send(line, "").await;
-    let pid = host.pid("pid").await;
-    terminal.send(CTRL_S, "").await;
-    fleet[0].wipe().await;
-    eventually("the job ends", async || !is_running(pid)).await;
-    terminal.send(CTRL_Q, "").await;
-    terminal.expect_status(74).await;
 }

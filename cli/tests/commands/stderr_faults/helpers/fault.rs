@@ -7,12 +7,9 @@ use std::os::fd::OwnedFd;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::ioctl_fionbio;
 
-use crate::pty;
+use crate::pty::{self, CTRL_S};
 use crate::shell::Host;
 use crate::support::wait::eventually;
-
-pub const CTRL_S: &str = "\x13";
-pub const CTRL_Q: &str = "\x11";
 
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
