@@ -1,20 +1,16 @@
-//! Extensions and repairs keep a lock (P1), but not after a release or a missed heartbeat (S12).
+//! Extensions and repairs keep a lock (P1), but not after a missed heartbeat (S12).
 
 use std::collections::BTreeMap;
-use std::future::pending;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use redquorum::HoldError;
 use tokio::time::{sleep, timeout};
 
-use super::outage::ROUND_TRIP;
-use crate::engine::clock::{ms, now};
-use crate::engine::harness::{
-    LATENCY, Simulation, connected, find_healthy, run_script, set_delays, setting,
-};
+use crate::engine::clock::ms;
+use crate::engine::harness::{Simulation, connected, run_script, set_delays, setting};
 use crate::engine::network::Health;
-use crate::engine::scheduler::Scheduler;
+use crate::scenarios::outage::ROUND_TRIP;
 use crate::workload::client;
 use crate::workload::setting::{DEFAULT_TTL, Setting};
 
@@ -97,26 +93,4 @@ fn p1_a_repair_does_not_wait_for_the_round_that_waits_for_a_hung_master() {
         sleep(2 * ROUND_TRIP).await;
         assert_eq!(world.masters[2].token("a").as_deref(), Some(lock.token()));
     });
-}
-
-/// An extension that waits for a hung master ends with its lease, and so keeps no connection open.
-#[test]
-fn s12_an_extension_ends_at_the_release() -> Result<(), String> {
-    let (world, mut scheduler) =
-        Scheduler::of(find_healthy(LATENCY, |each| each.masters == 3), false);
-    let shared = world.clone();
-    let released = DEFAULT_TTL / 3 + ms(200);
-    scheduler.start(0, async move {
-        let redlock = client::redlock(&shared, 0);
-        let guard = redlock.lock("a").auto_extend().await.unwrap();
-        sleep(released - now()).await;
-        guard.release().await.unwrap();
-        drop(redlock);
-        pending().await
-    });
-    scheduler.run_until(ms(2_000))?;
-    world.set_health(2, Health::Stalled);
-    scheduler.run_until(released + ms(200))?;
-    assert_eq!(world.masters[0].connections().len(), 0);
-    Ok(())
 }

@@ -22,6 +22,7 @@ mod planted_faults;
 mod quarantine;
 mod random_seeds;
 mod release;
+mod release_order;
 mod runtimes;
 mod several;
 mod shared;

@@ -1,15 +1,22 @@
 //! Releases that are late, refused or missed: their results (P4), and how often they are repeated.
+//! A release also ends an extension (S12), and reaches a waiter after a stall (P3).
 
+use std::future::pending;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::try_join_all;
 use redquorum::{HoldError, Redlock, ReleaseError};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::{Simulation, find_failover, stall, with_two_sets};
+use crate::engine::harness::{
+    LATENCY, Simulation, connected, find_failover, find_healthy, run_script, stall, with_two_sets,
+};
 use crate::engine::network::Health;
+use crate::engine::scheduler::Scheduler;
+use crate::scenarios::outage::{ROUND_TRIP, stall_all};
+use crate::workload::client;
 use crate::workload::failover_plan::{Plan, Route};
 use crate::workload::setting::{DEFAULT_TTL, Setting};
 
@@ -149,4 +156,39 @@ fn p5_a_release_that_is_answered_late_is_not_sent_again() {
     sim.run_until(2_000);
     assert_eq!(sim.lines(&["EVAL", " late "]).len(), 1);
     assert_eq!(sim.world.masters[0].keys(), [""; 0]);
+}
+
+#[test]
+fn p3_a_waiter_gets_a_lock_that_is_released_during_a_stall() {
+    run_script(async |world| {
+        let guard = connected(world).await.lock("a").await.unwrap();
+        let mut waiting = connected(world).await.lock("a").into_future();
+        timeout(ms(100), &mut waiting).await.unwrap_err();
+        let waiting = timeout(ms(500) + 5 * ROUND_TRIP, waiting);
+        let ((), released, next) = tokio::join!(biased; stall_all(world), guard.release(), waiting);
+        released.unwrap();
+        assert!(next.unwrap().unwrap().is_valid());
+    });
+}
+
+/// An extension that waits for a hung master ends with its lease, and so keeps no connection open.
+#[test]
+fn s12_an_extension_ends_at_the_release() -> Result<(), String> {
+    let (world, mut scheduler) =
+        Scheduler::of(find_healthy(LATENCY, |each| each.masters == 3), false);
+    let shared = world.clone();
+    let released = DEFAULT_TTL / 3 + ms(200);
+    scheduler.start(0, async move {
+        let redlock = client::redlock(&shared, 0);
+        let guard = redlock.lock("a").auto_extend().await.unwrap();
+        sleep(released - now()).await;
+        guard.release().await.unwrap();
+        drop(redlock);
+        pending().await
+    });
+    scheduler.run_until(ms(2_000))?;
+    world.set_health(2, Health::Stalled);
+    scheduler.run_until(released + ms(200))?;
+    assert_eq!(world.masters[0].connections().len(), 0);
+    Ok(())
 }

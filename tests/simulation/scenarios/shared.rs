@@ -3,22 +3,22 @@
 
 use std::time::Duration;
 
-use redquorum::Redlock;
+use redquorum::{Redlock, Retry};
 use redquorum_test_support::held::Held;
 use redquorum_test_support::kind::Kind::{Plain, Shared};
 use tokio::time::sleep;
 
-use super::failover::held_locks::{STALE, assert_kept, disconnect, promotion};
-use super::waiting::{
-    ROUND_TRIP, SETTLE, connect, five_masters, hold, longest, play, queue, queue_plain,
-    served_within, ten_turns,
-};
 use crate::engine::clock::ms;
 use crate::engine::harness::Simulation;
 use crate::engine::master::{Kept, Master};
-use crate::engine::network::{Flaw, Set};
+use crate::engine::network::{Flaw, Health, Set};
 use crate::engine::server::Next;
 use crate::engine::world::World;
+use crate::scenarios::failover::held_locks::{STALE, assert_kept, disconnect, promotion};
+use crate::scenarios::waiting::{
+    ROUND_TRIP, SETTLE, connect, five_masters, hold, longest, play, queue, queue_plain,
+    served_within, ten_turns,
+};
 
 /// The entry of a process that has died in the queue.
 const DEAD_WRITER: &str = "ZADD {a}:queue 1 redquorum:00000000000a";
@@ -143,4 +143,30 @@ fn s24_a_reader_that_cannot_remove_a_stale_key_yet_keeps_its_lock() {
     assert!(!sim.lines(&[STALE, "NOREPLICAS"]).is_empty());
     sim.world.masters[1].set_replicas(1);
     assert_kept(&mut sim, is_kept);
+}
+
+/// The first attempt finds no quorum, so it knows of no holder to queue behind. Readers then keep
+/// the lock busy, and yield only to a writer that is in the queue.
+#[test]
+fn p3_a_read_that_finds_the_lock_busy_puts_a_paced_request_into_the_queue() {
+    play(3, async |world| {
+        for _ in 0..2 {
+            let reader = connect(world).await;
+            tokio::spawn(async move {
+                loop {
+                    let _share = reader.lock("a").shared().await;
+                    sleep(ms(40)).await;
+                }
+            });
+            sleep(ms(20)).await;
+        }
+        let retry = Retry::default().attempts(64).base(ms(3_600_000));
+        let request = connect(world).await.lock("a").ttl(ms(500));
+        let request = request.retry(retry.cap(ms(3_600_000)));
+        world.set_health_of_all(Health::Stalled);
+        let writer = tokio::spawn(async { Held::One(request.await.unwrap()) });
+        sleep(ms(100)).await;
+        world.set_health_of_all(Health::Up);
+        served_within(ms(1_200), writer).await;
+    });
 }

@@ -131,33 +131,6 @@ fn p4_a_request_for_a_busy_lock_replaces_the_dead_connection_that_its_quorum_nee
     assert!(error.is_busy(), "{error}");
 }
 
-/// The check of every seed fails if the client dials too early.
-#[test]
-fn p5_the_reply_to_a_query_shows_that_a_connection_is_in_use() {
-    for is_health_check in [true, false] {
-        let mut sim = Simulation::of(1);
-        let mut held = sim.start(0, async move |redlock| {
-            sleep(ms(4_000)).await;
-            if is_health_check {
-                redlock.masters().await;
-            } else {
-                drop(redlock.inspect("a").await);
-            }
-            sleep(ms(200)).await;
-            redlock.lock("a").try_once().await.map(drop)
-        });
-        sim.run_until(4_100);
-        sim.world.network().set_client(0, Health::Stalled);
-        sim.run_until(13_800);
-        sim.world.set_health(0, Health::Stalled);
-        sim.world.network().set_client(0, Health::Up);
-        sim.run_until(14_100);
-        sim.world.set_health(0, Health::Up);
-        sim.run_until(14_200);
-        held.try_recv().unwrap().unwrap();
-    }
-}
-
 /// A queued waiter makes no attempts, so only its joins can show that the connections are dead.
 #[test]
 fn p3_a_waiter_whose_connections_have_died_gets_its_turn() {

@@ -1,17 +1,19 @@
-//! Redialling a master that was down, loads its data or refuses the login, or after a silent proxy
-//! or a lost SYN (P1, P2, P5).
+//! Redialling a master that was down, loads its data, refuses the login or stalls in the handshake,
+//! or after a silent proxy or a lost SYN (P1, P2, P5).
 
 use tokio::time::sleep;
 
 use super::start_holder;
 use crate::engine::clock::ms;
 use crate::engine::harness::{
-    Simulation, connected, dials, run_script, set_delays, spoil_connections, with_two_sets,
+    Simulation, connected, dials, group, run_script, set_delays, spoil_connections, stall,
+    with_two_sets,
 };
 use crate::engine::master::Kept;
 use crate::engine::network::{Flaw, Health};
 use crate::engine::server::Next;
 use crate::scenarios::outage::ROUND_TRIP;
+use crate::workload::failover_plan::Route;
 
 #[test]
 fn p5_a_server_that_loads_its_data_is_dialled_once() {
@@ -147,4 +149,32 @@ fn a_master_that_restarts_while_nobody_asks_votes_after_the_longest_pause() {
             lock.release().await.unwrap();
         }
     });
+}
+
+#[test]
+fn p5_a_handshake_outlasts_a_stall() {
+    let mut sim = with_two_sets(1);
+    let mut held = sim.start(0, async |redlock| {
+        sleep(ms(1_100)).await;
+        redlock.lock("a").await.map(drop)
+    });
+    sim.run_until(1_000);
+    dials(&sim);
+    sim.world.reset_connections(0);
+    stall(&mut sim, 1_000, 5_500);
+    sim.run_until(5_800);
+    held.try_recv().unwrap().unwrap();
+    assert_eq!(dials(&sim), 2);
+}
+
+#[test]
+fn p5_a_late_handshake_costs_no_second_dial_if_the_primary_has_kept_its_replicas() {
+    let mut sim = group(Route::Endpoint);
+    sim.start(0, async |_| ());
+    sim.run_until(0);
+    dials(&sim);
+    sim.world.reset_connections(0);
+    stall(&mut sim, 0, 4_000);
+    sim.run_until(15_000);
+    assert_eq!(dials(&sim), 2);
 }

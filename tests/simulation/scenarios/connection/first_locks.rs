@@ -1,11 +1,9 @@
-//! The first request of a new client: its round trips, and masters that are far away.
+//! The first request of a new client: its round trips, and its connections to distant masters.
 
 use futures::future::join_all;
-use tokio::time::sleep;
 
-use crate::engine::clock::{ms, now};
+use crate::engine::clock::now;
 use crate::engine::harness::{connections, cycle, kinds, run_script, set_delays};
-use crate::engine::network::Health;
 use crate::workload::client;
 
 #[test]
@@ -30,19 +28,5 @@ fn the_first_lock_takes_five_round_trips() {
         let began = now();
         let _guard = client::redlock(world, 0).lock("a").await.unwrap();
         assert_eq!((now() - began).as_millis() / 100, 5);
-    });
-}
-
-#[test]
-fn near_and_far_masters_all_vote() {
-    run_script(async |world| {
-        // TCP and the login take two round trips, which must fit into the connect timeout.
-        set_delays(world, [1, 40, 240]);
-        let redlock = client::redlock(world, 0);
-        while redlock.masters().await.voting() < 3 {
-            sleep(ms(100)).await;
-        }
-        world.set_health(0, Health::Stalled);
-        assert_eq!(redlock.lock("a").try_once().await.unwrap().granted(), 2);
     });
 }

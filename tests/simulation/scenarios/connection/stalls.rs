@@ -97,22 +97,6 @@ fn p5_a_refused_dial_does_not_cost_a_stalled_connection() {
 }
 
 #[test]
-fn p5_a_handshake_outlasts_a_stall() {
-    let mut sim = with_two_sets(1);
-    let mut held = sim.start(0, async |redlock| {
-        sleep(ms(1_100)).await;
-        redlock.lock("a").await.map(drop)
-    });
-    sim.run_until(1_000);
-    dials(&sim);
-    sim.world.reset_connections(0);
-    stall(&mut sim, 1_000, 5_500);
-    sim.run_until(5_800);
-    held.try_recv().unwrap().unwrap();
-    assert_eq!(dials(&sim), 2);
-}
-
-#[test]
 fn p2_a_stall_of_all_masters_causes_no_error_and_costs_no_connection() {
     run_script(async |world| {
         let redlock = connected(world).await;
@@ -176,4 +160,31 @@ fn p2_a_stalled_master_keeps_its_connections() {
     sim.run_until(SETTLED + 1_000);
     held.try_recv().unwrap().unwrap();
     assert!(connections(&sim).is_superset(&before));
+}
+
+/// The check of every seed fails if the client dials too early.
+#[test]
+fn p5_the_reply_to_a_query_shows_that_a_connection_is_in_use() {
+    for is_health_check in [true, false] {
+        let mut sim = Simulation::of(1);
+        let mut held = sim.start(0, async move |redlock| {
+            sleep(ms(4_000)).await;
+            if is_health_check {
+                redlock.masters().await;
+            } else {
+                drop(redlock.inspect("a").await);
+            }
+            sleep(ms(200)).await;
+            redlock.lock("a").try_once().await.map(drop)
+        });
+        sim.run_until(4_100);
+        sim.world.network().set_client(0, Health::Stalled);
+        sim.run_until(13_800);
+        sim.world.set_health(0, Health::Stalled);
+        sim.world.network().set_client(0, Health::Up);
+        sim.run_until(14_100);
+        sim.world.set_health(0, Health::Up);
+        sim.run_until(14_200);
+        held.try_recv().unwrap().unwrap();
+    }
 }

@@ -1,6 +1,6 @@
-//! A client leaves a primary that was replaced while it was frozen (S13), without needless dials.
+//! A client leaves a primary that was replaced while it was frozen (S13).
 
-use crate::engine::harness::{BEGIN, Simulation, dials, group, stall};
+use crate::engine::harness::{BEGIN, Simulation, group, stall};
 use crate::workload::failover_plan::Route;
 
 /// Promotes a replica of the frozen primary, and moves the address to it.
@@ -63,16 +63,4 @@ fn s13_a_check_of_the_address_is_repeated_until_it_is_answered() {
     sim.run_until(10_000);
     sim.world.network().refuse_callers(false);
     assert!(has_followed(&mut sim, 5_500));
-}
-
-#[test]
-fn p5_a_late_handshake_costs_no_second_dial_if_the_primary_has_kept_its_replicas() {
-    let mut sim = group(Route::Endpoint);
-    sim.start(0, async |_| ());
-    sim.run_until(0);
-    dials(&sim);
-    sim.world.reset_connections(0);
-    stall(&mut sim, 0, 4_000);
-    sim.run_until(15_000);
-    assert_eq!(dials(&sim), 2);
 }

@@ -4,13 +4,13 @@ mod commit;
 mod last_copy;
 mod outage;
 mod overload;
-mod unstarted_runs;
 
 use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::FutureExt;
 use redquorum::{HoldError, LockError, Outcome, Redlock, Wait};
 use tokio::time::sleep;
 
@@ -100,4 +100,13 @@ pub(crate) fn after_a_half_written_marker(planted: Planted) -> Result<(), String
 fn has_commit(master: &Master, marker: &str) -> bool {
     let value = master.token(marker);
     value.is_some_and(|value| value.ends_with("-kept"))
+}
+
+/// A job of its own, which must run.
+fn run_job(redlock: &Redlock, number: usize, wait: Wait) -> impl Future<Output = ()> + use<> {
+    let request = redlock.lock(format!("burst:{number}")).wait(wait);
+    let running = request
+        .once("run", ms(60_000))
+        .run(async |_run| Ok::<_, HoldError>(()));
+    running.map(|outcome| assert_eq!(outcome.unwrap(), Outcome::Ran(())))
 }

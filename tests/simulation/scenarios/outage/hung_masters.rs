@@ -5,14 +5,12 @@ use std::rc::Rc;
 
 use futures::future::join_all;
 use redquorum::{Redlock, Wait};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::{ROUND_TRIP, stall_all, time_to_fail};
+use super::{ROUND_TRIP, time_to_fail};
 use crate::checks::progress::outage;
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::{
-    LATENCY, Simulation, connected, healthy, run_script, set_delays, simulate,
-};
+use crate::engine::harness::{LATENCY, Simulation, connected, healthy, run_script, simulate};
 use crate::engine::network::Health;
 use crate::workload::client;
 use crate::workload::setting::DEFAULT_TTL;
@@ -78,19 +76,6 @@ fn masters_that_hang_from_the_start_cost_one_timeout_and_no_caller_waits_for_ano
     });
 }
 
-/// All connections were reset before the request, but the client learns of one only in its second
-/// attempt. That attempt then waits for the hung master until it times out.
-#[test]
-fn p2_an_attempt_that_meets_the_last_broken_connection_beside_a_hung_master_is_repeated() {
-    run_script(async |world| {
-        let redlock = connected(world).await;
-        set_delays(world, [0, 0, 20]);
-        (0..3).for_each(|master| world.reset_connections(master));
-        world.set_health(1, Health::Stalled);
-        assert!(redlock.lock("a").try_once().await.unwrap().is_valid());
-    });
-}
-
 /// Beside the silent connection new ones are tried, each for a second.
 #[test]
 fn nobody_waits_for_a_connection_to_a_master_that_hangs() {
@@ -104,19 +89,6 @@ fn nobody_waits_for_a_connection_to_a_master_that_hangs() {
             assert!(now() - began <= 2 * ROUND_TRIP, "{:?}", now() - began);
             sleep(ms(50)).await;
         }
-    });
-}
-
-#[test]
-fn p3_a_waiter_gets_a_lock_that_is_released_during_a_stall() {
-    run_script(async |world| {
-        let guard = connected(world).await.lock("a").await.unwrap();
-        let mut waiting = connected(world).await.lock("a").into_future();
-        timeout(ms(100), &mut waiting).await.unwrap_err();
-        let waiting = timeout(ms(500) + 5 * ROUND_TRIP, waiting);
-        let ((), released, next) = tokio::join!(biased; stall_all(world), guard.release(), waiting);
-        released.unwrap();
-        assert!(next.unwrap().unwrap().is_valid());
     });
 }
 

@@ -1,4 +1,4 @@
-//! Admission under overload, and the load that waiters add to it.
+//! Admission under overload.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -105,25 +105,4 @@ fn p4_a_burst_reports_an_outage_and_no_overload() {
         hold_packets(world, now() >= START - ms(5));
     });
     assert_eq!(outages, Some(7_000));
-}
-
-#[test]
-fn p3_a_waiter_adds_no_attempts_to_the_load_of_masters_that_slow_down() {
-    for delay in [30, 50, 150].map(ms) {
-        let task = async move |redlock: Redlock, task| {
-            sleep(ms(100) * task as u32).await;
-            match redlock.lock("a").wait(ms(8_000)).await {
-                Err(LockError::WaitedTooLong { attempts, .. }) => return Some(attempts),
-                held => std::mem::forget(held.unwrap()),
-            }
-            None
-        };
-        // This seed has two clients. The last attempt, and the read of the holder, follow the wait.
-        let counted = first_result(healthy(1, LATENCY), 2, ms(10_000), task, |world| {
-            for master in (0..world.masters.len()).filter(|_| now() >= START + ms(500)) {
-                world.delay(1, master, delay);
-            }
-        });
-        assert_eq!(counted, Some(2), "the first and the last, at {delay:?}");
-    }
 }

@@ -1,6 +1,6 @@
 //! A process whose tasks take a lock again and again lets other clients have their turns (P3).
 
-use redquorum::Redlock;
+use redquorum::{Redlock, Retry};
 use tokio::time::sleep;
 
 use super::{ROUND_TRIP, five_masters, longest, ten_turns};
@@ -47,4 +47,20 @@ fn a_client_that_polls_has_its_turn_beside_a_busy_process() {
     };
     let took = longest(five_masters(2), 8, poll, busy, |_| {});
     assert!(took <= ms(1_000), "{took:?}");
+}
+
+#[test]
+fn p3_short_pauses_do_not_overtake_a_waiter() {
+    let busy = async |redlock: Redlock, _task| {
+        let retry = Retry::default().attempts(1000).base(ms(20)).cap(ms(20));
+        loop {
+            let _lock = redlock.lock("a").retry(retry).await.unwrap();
+            sleep(ms(1)).await;
+        }
+    };
+    let waits = [1, 2, 64].map(|tasks| longest(five_masters(2), tasks, ten_turns, busy, |_| {}));
+    assert!(
+        waits.iter().all(|wait| *wait <= ms(10) + 8 * ROUND_TRIP),
+        "{waits:?}"
+    );
 }

@@ -1,19 +1,21 @@
-//! Waiters leave a queue whose master hangs, and watching that master costs a long wait little.
+//! Waiters leave a queue whose master hangs or has a dead client's key, and watching that master
+//! costs a long wait little.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::Wait;
+use redquorum::{Redlock, Wait};
 use redquorum_test_support::call::Call;
 use redquorum_test_support::kind::Kind::{self, LockAll, OneOf, Plain, Resume, Shared};
 use tokio::time::sleep;
 
 use super::{
-    ROUND_TRIP, Room, SETTLE, connect, hold, hold_plain, play, queue, queue_plain, served_within,
+    ROUND_TRIP, Room, SETTLE, connect, five_masters, hold, hold_plain, longest, play, queue,
+    queue_plain, served_within,
 };
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::Simulation;
+use crate::engine::harness::{START, Simulation};
 use crate::engine::master::Master;
 use crate::engine::network::Health;
 use crate::engine::world::World;
@@ -152,4 +154,28 @@ fn waiters_share_their_probes_and_a_long_wait_sends_none() {
 #[test]
 fn a_waiter_sends_no_probe_to_the_only_master() {
     assert_eq!(probes(1, 1), [0, 0]);
+}
+
+/// Any of the masters may be the one with the queue.
+#[test]
+fn p3_a_dead_clients_key_or_a_hung_master_delays_no_hand_over() {
+    const RELEASE: Duration = ms(600);
+    let hold = async |redlock: Redlock, _| {
+        let _lock = redlock.lock("a").await.unwrap();
+        sleep(RELEASE - now()).await;
+    };
+    let wait = async |redlock: Redlock| {
+        sleep(ms(100)).await;
+        let _lock = redlock.lock("a").await.unwrap();
+        vec![now() - RELEASE]
+    };
+    for (master, hangs) in (0..5).flat_map(|master| [(master, false), (master, true)]) {
+        let fault = |world: &World| match hangs {
+            true if now() == START + ms(50) => world.set_health(master, Health::Stalled),
+            false if now() == START / 2 => world.masters[master].plant("a", "orphan"),
+            _ => {}
+        };
+        let took = longest(five_masters(2), 1, wait, hold, fault);
+        assert!(took <= 3 * ROUND_TRIP, "{master}, hung: {hangs}: {took:?}");
+    }
 }

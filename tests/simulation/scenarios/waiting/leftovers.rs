@@ -7,11 +7,8 @@ use std::time::Duration;
 use redquorum::{Redlock, Wait};
 use tokio::time::sleep;
 
-use super::{ROUND_TRIP, five_masters, longest};
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{START, first_result};
-use crate::engine::network::Health;
-use crate::engine::world::World;
 use crate::scenarios::two_clients;
 use crate::workload::lock_spec::Kind;
 
@@ -113,29 +110,5 @@ fn p2_p3_a_lock_is_granted_beside_a_leftover_and_a_master_that_has_slowed_down()
                 assert_served(case, ms(within));
             }
         }
-    }
-}
-
-/// Any of the masters may be the one with the queue.
-#[test]
-fn p3_a_dead_clients_key_or_a_hung_master_delays_no_hand_over() {
-    const RELEASE: Duration = ms(600);
-    let hold = async |redlock: Redlock, _| {
-        let _lock = redlock.lock("a").await.unwrap();
-        sleep(RELEASE - now()).await;
-    };
-    let wait = async |redlock: Redlock| {
-        sleep(ms(100)).await;
-        let _lock = redlock.lock("a").await.unwrap();
-        vec![now() - RELEASE]
-    };
-    for (master, hangs) in (0..5).flat_map(|master| [(master, false), (master, true)]) {
-        let fault = |world: &World| match hangs {
-            true if now() == START + ms(50) => world.set_health(master, Health::Stalled),
-            false if now() == START / 2 => world.masters[master].plant("a", "orphan"),
-            _ => {}
-        };
-        let took = longest(five_masters(2), 1, wait, hold, fault);
-        assert!(took <= 3 * ROUND_TRIP, "{master}, hung: {hangs}: {took:?}");
     }
 }

@@ -5,6 +5,7 @@ mod busy_process;
 mod contention;
 mod hung_queue;
 mod leftovers;
+mod needless_attempts;
 mod order;
 mod wakeup;
 

@@ -1,11 +1,12 @@
 //! Waiters are served in the order of their arrival, unless they are gone.
 
-use redquorum::{Redlock, Retry, Wait};
+use redquorum::{Redlock, Wait};
 use redquorum_test_support::kind::Kind::{self, OneOf, Shared};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    ROUND_TRIP, Room, SETTLE, connect, five_masters, hold, longest, queue, served_within, ten_turns,
+    ROUND_TRIP, Room, SETTLE, connect, hold, hold_plain, play, queue, queue_plain, run_everywhere,
+    served_within,
 };
 use crate::engine::clock::ms;
 use crate::engine::world::World;
@@ -71,18 +72,17 @@ fn s19_silent_waiters_lose_their_places_together() {
     });
 }
 
+/// Nobody has told that holder of the first waiter. The next one that joins does.
 #[test]
-fn p3_short_pauses_do_not_overtake_a_waiter() {
-    let busy = async |redlock: Redlock, _task| {
-        let retry = Retry::default().attempts(1000).base(ms(20)).cap(ms(20));
-        loop {
-            let _lock = redlock.lock("a").retry(retry).await.unwrap();
-            sleep(ms(1)).await;
-        }
-    };
-    let waits = [1, 2, 64].map(|tasks| longest(five_masters(2), tasks, ten_turns, busy, |_| {}));
-    assert!(
-        waits.iter().all(|wait| *wait <= ms(10) + 8 * ROUND_TRIP),
-        "{waits:?}"
-    );
+fn p3_a_holder_that_came_between_wakes_the_first_waiter() {
+    play(1, async |world| {
+        let _deleted = hold_plain(world).await;
+        let first = queue_plain(world).await;
+        run_everywhere(world, "DEL a");
+        let between = connect(world).await.lock("a").try_once().await.unwrap();
+        let last = queue_plain(world).await;
+        drop(between);
+        served_within(2 * ROUND_TRIP, first).await;
+        served_within(2 * ROUND_TRIP, last).await;
+    });
 }

@@ -1,14 +1,17 @@
-//! A waiter is served long before its next poll, which is a second after it has joined. It makes no
-//! attempts until it is woken.
+//! A waiter is served long before its next poll, which is a second after it has joined, or the end
+//! of its pause.
 
-use redquorum::{LockError, Retry};
+use std::time::Duration;
+
+use redquorum::Retry;
 use redquorum_test_support::held::Held;
-use redquorum_test_support::kind::Kind::{Plain, Resume, Shared};
+use redquorum_test_support::kind::Kind::Plain;
 use tokio::time::sleep;
 
+use super::backoff::connect_with;
 use super::{
-    ROUND_TRIP, Room, SETTLE, connect, delay_newest, hold, hold_plain, play, queue, queue_plain,
-    run_everywhere, served_within,
+    ROUND_TRIP, Room, SETTLE, connect, hold, hold_plain, play, queue, queue_plain, run_everywhere,
+    served_within,
 };
 use crate::engine::clock::{ms, now};
 use crate::engine::world::World;
@@ -86,55 +89,29 @@ fn p3_a_release_between_a_refusal_and_the_join_is_not_missed() {
     });
 }
 
-/// Nobody has told that holder of the first waiter. The next one that joins does.
 #[test]
-fn p3_a_holder_that_came_between_wakes_the_first_waiter() {
-    play(1, async |world| {
-        let _deleted = hold_plain(world).await;
-        let first = queue_plain(world).await;
-        run_everywhere(world, "DEL a");
-        let between = connect(world).await.lock("a").try_once().await.unwrap();
-        let last = queue_plain(world).await;
-        drop(between);
-        served_within(2 * ROUND_TRIP, first).await;
-        served_within(2 * ROUND_TRIP, last).await;
-    });
+fn p3_a_release_ends_a_pause() {
+    let scenario = async |world: &World, room: Room| {
+        let held = hold(room.rival(&connect(world).await)).await;
+        let waiter = queue(room.call(&connect_with(world, 2, Duration::MAX).await)).await;
+        sleep(ms(2_500)).await;
+        drop(held);
+        served_within(room.hand_over() + ROUND_TRIP, waiter).await;
+    };
+    Room::play(|_| true, scenario);
 }
 
-/// A wait begins and ends with an attempt.
-fn assert_was_idle(error: &LockError) {
-    let is_idle = matches!(error, LockError::WaitedTooLong { attempts: 2, .. });
-    assert!(is_idle, "{error}");
-}
-
+/// Each change of the key wakes the waiter.
 #[test]
-fn p3_a_waiter_is_idle_however_the_holder_came_by_the_lock() {
-    play(1, async |world| {
-        let holder = connect(world).await;
-        let _lock = hold(Resume.call(&holder, "resumed")).await;
-        let _share = hold(Shared.call(&holder, "read")).await;
-        let permit = holder.lock("resumed").one_of(1).await.unwrap();
-        let ticket = permit.detach(ms(10_000)).await.unwrap();
-        let _permit = holder.resume(&ticket).await.unwrap();
-        let other = holder.lock("other").await.unwrap();
-        world.masters[0].plant("leftover", other.token());
-        for resource in ["resumed", "{resumed}:permit:0", "read", "leftover"] {
-            let request = connect(world).await.lock(resource).wait(ms(300));
-            assert_was_idle(&request.await.unwrap_err());
+fn the_extensions_of_another_library_use_up_no_attempts() {
+    play(3, async |world| {
+        run_everywhere(world, "SET a theirs PX 9000");
+        let waiter = queue(Plain.call(&connect_with(world, 2, Duration::MAX).await, "a")).await;
+        for _ in 0..10 {
+            run_everywhere(world, "PEXPIRE a 9000");
+            sleep(ms(200)).await;
         }
+        run_everywhere(world, "DEL a");
+        served_within(ms(100) + 3 * ROUND_TRIP, waiter).await;
     });
-}
-
-#[test]
-fn p3_a_late_reply_to_a_join_causes_no_attempts() {
-    for masters in [1, 3] {
-        play(masters, async |world| {
-            let _held = hold_plain(world).await;
-            let request = connect(world).await.lock("a").wait(ms(4_000));
-            let waiter = tokio::spawn(request.into_future());
-            sleep(SETTLE).await;
-            delay_newest(world, ms(50));
-            assert_was_idle(&waiter.await.unwrap().unwrap_err());
-        });
-    }
 }

@@ -1,0 +1,68 @@
+//! A waiter makes no attempts while the lock stays busy, also if masters slow down (P3).
+
+use redquorum::{LockError, Redlock};
+use redquorum_test_support::kind::Kind::{Resume, Shared};
+use tokio::time::sleep;
+
+use super::{SETTLE, connect, delay_newest, hold, hold_plain, play};
+use crate::engine::clock::{ms, now};
+use crate::engine::harness::{LATENCY, START, first_result, healthy};
+
+/// A wait begins and ends with an attempt.
+fn assert_was_idle(error: &LockError) {
+    let is_idle = matches!(error, LockError::WaitedTooLong { attempts: 2, .. });
+    assert!(is_idle, "{error}");
+}
+
+#[test]
+fn p3_a_waiter_is_idle_however_the_holder_came_by_the_lock() {
+    play(1, async |world| {
+        let holder = connect(world).await;
+        let _lock = hold(Resume.call(&holder, "resumed")).await;
+        let _share = hold(Shared.call(&holder, "read")).await;
+        let permit = holder.lock("resumed").one_of(1).await.unwrap();
+        let ticket = permit.detach(ms(10_000)).await.unwrap();
+        let _permit = holder.resume(&ticket).await.unwrap();
+        let other = holder.lock("other").await.unwrap();
+        world.masters[0].plant("leftover", other.token());
+        for resource in ["resumed", "{resumed}:permit:0", "read", "leftover"] {
+            let request = connect(world).await.lock(resource).wait(ms(300));
+            assert_was_idle(&request.await.unwrap_err());
+        }
+    });
+}
+
+#[test]
+fn p3_a_late_reply_to_a_join_causes_no_attempts() {
+    for masters in [1, 3] {
+        play(masters, async |world| {
+            let _held = hold_plain(world).await;
+            let request = connect(world).await.lock("a").wait(ms(4_000));
+            let waiter = tokio::spawn(request.into_future());
+            sleep(SETTLE).await;
+            delay_newest(world, ms(50));
+            assert_was_idle(&waiter.await.unwrap().unwrap_err());
+        });
+    }
+}
+
+#[test]
+fn p3_a_waiter_adds_no_attempts_to_the_load_of_masters_that_slow_down() {
+    for delay in [30, 50, 150].map(ms) {
+        let task = async move |redlock: Redlock, task| {
+            sleep(ms(100) * task as u32).await;
+            match redlock.lock("a").wait(ms(8_000)).await {
+                Err(LockError::WaitedTooLong { attempts, .. }) => return Some(attempts),
+                held => std::mem::forget(held.unwrap()),
+            }
+            None
+        };
+        // This seed has two clients. The last attempt, and the read of the holder, follow the wait.
+        let counted = first_result(healthy(1, LATENCY), 2, ms(10_000), task, |world| {
+            for master in (0..world.masters.len()).filter(|_| now() >= START + ms(500)) {
+                world.delay(1, master, delay);
+            }
+        });
+        assert_eq!(counted, Some(2), "the first and the last, at {delay:?}");
+    }
+}
