@@ -6,12 +6,12 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use redquorum::{LockError, LossReason, MemoryMaster, Retry};
+use redquorum::{InvalidRequest, LockError, LossReason, MemoryMaster, Retry};
 use tokio::spawn;
 use tokio::time::{Instant, advance, sleep, timeout};
 
 use crate::helpers::{
-    KEY, assert_no_keys, builder, delay, heal, masters, masters_and_client, ms, redlock,
+    KEY, assert_no_keys, builder, delay, executed, heal, masters, masters_and_client, ms, redlock,
 };
 use crate::support::time::HOUR;
 
@@ -245,4 +245,16 @@ async fn a_leader_that_is_cut_off_is_warned_by_the_margin() {
         leader.expiring(ms(0)).await;
         assert_eq!(leader.loss(), Some(LossReason::Expired));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_short_a_timeout_is_refused() {
+    let masters = masters::<3>();
+    let election = redlock(&masters).election(KEY).heartbeat(ms(9));
+    let refused = election.campaign().await.unwrap_err();
+    assert_matches!(
+        refused,
+        LockError::Invalid(InvalidRequest::Heartbeat { .. })
+    );
+    assert_eq!(executed(&masters), [0; 3]);
 }

@@ -4,10 +4,11 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
-use crate::helpers::*;
 use redquorum::core::helper_key;
 use redquorum::{Fault, InvalidRequest, InvalidTime, LockError, MemoryMaster, Vote};
 use tokio::time::timeout;
+
+use crate::helpers::*;
 
 /// The counter of each master.
 fn counts(masters: &[MemoryMaster]) -> Vec<Option<u64>> {
@@ -246,4 +247,20 @@ async fn a_counter_lives_for_as_long_as_is_configured_and_never_too_short() {
         panic!("{refused:?}");
     };
     assert_matches!(time, InvalidTime::CounterLife { .. });
+}
+
+#[tokio::test(start_paused = true)]
+async fn s16_no_resource_has_the_key_of_the_counter_of_another() {
+    let masters = masters::<3>();
+    let lock = redlock(&masters).lock("{t}").fenced().await.unwrap();
+    for (prefix, resource) in [("", "{t}:fence"), ("{t", "}:fence"), ("{t}:", "queue")] {
+        let redlock = builder(&masters).key_prefix(prefix).build().unwrap();
+        let refused = redlock.lock(resource).try_once().await.unwrap_err();
+        assert_matches!(
+            refused,
+            LockError::Invalid(InvalidRequest::ReservedKey { .. })
+        );
+        assert_contains!(refused, "{t}:");
+    }
+    lock.release().await.unwrap();
 }

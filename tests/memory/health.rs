@@ -2,31 +2,11 @@
 
 use std::time::Duration;
 
-use redquorum::{Fault, Incident, MemoryMaster, Survives};
+use redquorum::{Fault, Incident, MemoryMaster};
 use tokio::time::sleep;
 
 use crate::helpers::*;
 use crate::support::time::SECOND;
-
-/// Each master is away for too long to be reclaimed.
-#[tokio::test(start_paused = true)]
-async fn a_rolling_restart_keeps_locks_at_the_pace_that_is_named() {
-    for (pace, is_kept) in [(Duration::from_secs(10), true), (ms(1_000), false)] {
-        let (masters, redlock) = masters_and_client::<3>();
-        let forecast = redlock.masters().await.forecast(Incident::Restart);
-        assert_eq!(forecast.survives, Survives::Yes);
-        let named = "votes again, about 10s after it is back";
-        assert!(forecast.detail.ends_with(named), "{forecast:?}");
-        let lock = redlock.lock(KEY).auto_extend().await.unwrap();
-        for master in &masters {
-            master.kill();
-            sleep(ms(12_000)).await;
-            master.restart();
-            sleep(pace).await;
-        }
-        assert_eq!(lock.is_valid(), is_kept);
-    }
-}
 
 #[tokio::test(start_paused = true)]
 async fn what_max_pause_gives_up_is_stated() {

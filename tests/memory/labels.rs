@@ -93,3 +93,17 @@ async fn every_waiter_of_every_kind_names_it() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn requests_for_several_permits_do_not_name_the_waiter_ahead() {
+    let masters = masters::<3>();
+    let request = |owner| {
+        let redlock = builder(&masters).owner(owner).build().unwrap();
+        redlock.lock(KEY).some_of(2, 2)
+    };
+    let _held = request("holder").await.unwrap();
+    let _ahead = tokio::spawn(request("waiter").into_future());
+    tokio::time::sleep(ms(10)).await;
+    let error = request("last").wait(ms(200)).await.unwrap_err().to_string();
+    assert_contains!(error, "held by holder");
+}

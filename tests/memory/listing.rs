@@ -4,6 +4,7 @@ use redquorum::{Inspection, LockKind};
 use tokio::time::sleep;
 
 use crate::helpers::*;
+use crate::outage::while_silent;
 
 #[tokio::test(start_paused = true)]
 async fn it_is_said_who_has_a_lock_and_for_how_long_at_least() {
@@ -70,4 +71,36 @@ async fn list_and_unlock_need_a_quorum_and_no_more() {
     let error = redlock.list("").await.unwrap_err();
     assert_contains!(error, "cut off [m2]");
     redlock.unlock(&locks[1]).await.unwrap_err();
+}
+
+/// A master that hangs is still sent an unlock, since nobody repeats that command later.
+#[tokio::test(start_paused = true)]
+async fn an_unlock_reaches_it() {
+    let (masters, redlock) = masters_and_client::<3>();
+    let _held = redlock.lock(KEY).await.unwrap();
+    let found = redlock.find(KEY).await.unwrap();
+    while_silent(&redlock, &masters[2], redlock.unlock(&found[0]))
+        .await
+        .unwrap();
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_who_share_a_lock_are_found() {
+    let masters = masters::<3>();
+    let here = owned_by(&masters, "a");
+    let there = owned_by(&masters, "b");
+    let _shares = (
+        here.lock(KEY).shared().await.unwrap(),
+        there.lock(KEY).shared().await.unwrap(),
+    );
+    let Inspection::Held(holders) = here.inspect(KEY).await else {
+        panic!("it is held");
+    };
+    let mut owners: Vec<_> = holders
+        .into_iter()
+        .filter_map(|holder| holder.owner)
+        .collect();
+    owners.sort();
+    assert_eq!(owners, ["a", "b"]);
 }

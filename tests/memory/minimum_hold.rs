@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use redquorum::{InvalidRequest, LockError, MemoryMaster};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
 use crate::support::time::HOUR;
@@ -110,36 +110,6 @@ async fn a_minimum_hold_lengthens_neither_the_lease_nor_the_quarantine() {
     assert_matches!(job().try_once().await, Err(LockError::Taken { .. }));
     sleep(HOUR).await;
     assert!(job().try_once().await.is_ok());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_request_that_is_refused_or_cancelled_leaves_no_long_key() {
-    let (masters, redlock) = masters_and_client::<3>();
-    let both = || redlock.lock_all(["a", KEY]).min_hold(HOUR).try_once();
-    take_elsewhere(&masters[..2], Some(ms(100)));
-    both().await.unwrap_err();
-    heal(&masters).await;
-    assert_no_keys(&masters);
-
-    // Acquiring takes 20 ms, and lengthening 20 more.
-    for cancelled_at in [5, 15, 25, 35] {
-        delay(&masters, &[10; 3]);
-        timeout(ms(cancelled_at), both()).await.unwrap_err();
-        heal(&masters).await;
-        assert_no_keys(&masters);
-    }
-
-    delay(&masters, &[10; 3]);
-    let cut = sleep(ms(35)).map(|()| masters[..2].iter().for_each(MemoryMaster::cut_off));
-    let lose = sleep(ms(15)).map(|()| {
-        masters[..2]
-            .iter()
-            .for_each(|master| master.lose_replies(2))
-    });
-    let (refused, ..) = tokio::join!(both(), lose, cut);
-    assert_matches!(refused, Err(LockError::NoQuorum { .. }));
-    heal(&masters).await;
-    assert_no_keys(&masters);
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,11 +5,11 @@ use futures::FutureExt;
 use futures::future::join_all;
 use redquorum::{LockError, MemoryMaster, Redlock};
 use tokio::task::unconstrained;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::helpers::*;
 
-fn patient(masters: &[MemoryMaster]) -> Redlock {
+pub(crate) fn patient(masters: &[MemoryMaster]) -> Redlock {
     builder(masters).master_timeout(ms(5_000)).build().unwrap()
 }
 
@@ -52,18 +52,6 @@ async fn a_request_is_refused_when_the_queue_is_full() {
     masters[0].resume();
     sleep(ms(10)).await;
     assert!(redlock.lock(KEY).try_once().await.is_ok());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_slow_minority_holds_nobody_up() {
-    let masters = masters::<3>();
-    let redlock = patient(&masters);
-    masters[0].stall();
-    let began = Instant::now();
-    for _ in 0..1_500 {
-        drop(redlock.lock(KEY).try_once().await.unwrap());
-    }
-    assert_eq!(began.elapsed(), ms(0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use redquorum::{MemoryMaster, ReleaseError, Vote};
 use tokio::time::{Instant, sleep};
 
+use crate::extension::manual::assert_unknown;
 use crate::helpers::*;
 
 #[tokio::test(start_paused = true)]
@@ -210,5 +211,30 @@ async fn s05_a_key_that_cannot_be_released_ends_with_its_ttl() {
     sleep(ms(999)).await;
     assert_eq!(masters[0].keys().len(), 1, "nothing could delete it");
     sleep(ms(1)).await;
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s10_a_release_after_an_undecided_extension_leaves_nothing() {
+    for lose in [MemoryMaster::lose_requests, MemoryMaster::lose_replies] {
+        let masters = masters::<3>();
+        let lock = hold(&masters, ms(1000)).await;
+        masters.iter().for_each(|master| lose(master, 1));
+        assert_unknown(lock.extend(ms(60_000)).await, ms(988 - 100));
+        assert_eq!(lock.release().await.unwrap().removed, 3);
+        assert_no_keys(&masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s10_the_release_of_an_extended_lock_is_owed_too() {
+    let masters = masters::<3>();
+    let lock = hold(&masters, ms(1000)).await;
+    lock.extend(ms(60_000)).await.unwrap();
+    masters[0].cut_off();
+    lock.release().await.unwrap();
+    sleep(ms(30_000)).await;
+    assert!(masters[0].get(KEY).is_some());
+    masters[0].restart();
     assert_no_keys(&masters);
 }

@@ -32,34 +32,6 @@ fn held() -> (Runtime, [MemoryMaster; 3], Guard) {
     (runtime, masters, lock)
 }
 
-/// As in a `select!` over `&mut extension`, while its other arm works.
-#[tokio::test(start_paused = true)]
-async fn s12_an_extension_that_is_kept_and_not_polled_stops_no_automatic_one() {
-    let masters = masters::<1>();
-    masters[0].delay(ms(1));
-    let lock = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
-    let mut extension = Box::pin(lock.extend(ms(10_000)));
-    assert!((&mut extension).now_or_never().is_none());
-    sleep(ms(30_000)).await;
-    assert_eq!(lock.loss(), None);
-}
-
-/// The first in the queue of a process has its turn, and never polls.
-#[tokio::test(start_paused = true)]
-async fn a_request_that_is_kept_and_not_polled_delays_the_next_by_one_poll() {
-    let request = redlock(&masters::<3>()).lock(KEY).wait(Wait::Forever);
-    let lock = request.clone().await.unwrap();
-    let mut kept = request.clone().into_future();
-    timeout(ms(100), &mut kept).await.unwrap_err();
-    let mut next = request.into_future();
-    timeout(ms(100), &mut next).await.unwrap_err();
-    lock.release().await.unwrap();
-    for waiter in [next, kept] {
-        let lock = timeout(ms(1_000), waiter).await.expect("it has its turn");
-        lock.unwrap().release().await.unwrap();
-    }
-}
-
 thread_local! {
     static LAST: RefCell<Option<Guard>> = const { RefCell::new(None) };
 }

@@ -6,7 +6,8 @@ use redquorum::{HoldError, InvalidRequest, LeaseHandle, LockError, LossReason, M
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::helpers::*;
-use crate::support::time::MINUTE;
+use crate::support::time::{HOUR, MINUTE};
+use crate::waiting::backoff::retry;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -372,4 +373,52 @@ async fn any_one_of_several_locks_gives_the_warning() {
         });
         assert_eq!(held.await.unwrap_err().into_value(), Some(Some(())));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_refused_or_cancelled_leaves_no_long_key() {
+    let (masters, redlock) = masters_and_client::<3>();
+    let both = || redlock.lock_all(["a", KEY]).min_hold(HOUR).try_once();
+    take_elsewhere(&masters[..2], Some(ms(100)));
+    both().await.unwrap_err();
+    heal(&masters).await;
+    assert_no_keys(&masters);
+
+    // Acquiring takes 20 ms, and lengthening 20 more.
+    for cancelled_at in [5, 15, 25, 35] {
+        delay(&masters, &[10; 3]);
+        timeout(ms(cancelled_at), both()).await.unwrap_err();
+        heal(&masters).await;
+        assert_no_keys(&masters);
+    }
+
+    delay(&masters, &[10; 3]);
+    let cut = sleep(ms(35)).map(|()| masters[..2].iter().for_each(MemoryMaster::cut_off));
+    let lose = sleep(ms(15)).map(|()| {
+        masters[..2]
+            .iter()
+            .for_each(|master| master.lose_replies(2))
+    });
+    let (refused, ..) = tokio::join!(both(), lose, cut);
+    assert_matches!(refused, Err(LockError::NoQuorum { .. }));
+    heal(&masters).await;
+    assert_no_keys(&masters);
+}
+
+/// Each request that gives up frees the first lock for the next.
+#[tokio::test(start_paused = true)]
+async fn getting_one_of_several_locks_does_not_end_a_pause() {
+    let redlock = redlock(&masters::<3>());
+    let _held = redlock.lock("b").await.unwrap();
+    let request = redlock.lock_all(["a", "b"]).retry(retry(2, ms(200)));
+    let began = Instant::now();
+    let times = join_all((0..64).map(async |_| {
+        request.clone().await.unwrap_err();
+        began.elapsed()
+    }));
+    let mut times = times.await;
+    times.sort();
+    times.dedup();
+    assert!(times.len() > 35, "{times:?}");
+    assert!((ms(140)..=ms(200)).contains(times.last().unwrap()));
 }

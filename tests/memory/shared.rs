@@ -2,10 +2,12 @@
 
 use std::collections::HashSet;
 
-use redquorum::{Guard, Inspection, InvalidRequest, LockError, LossReason, MemoryMaster};
+use futures::future::join_all;
+use redquorum::{Guard, InvalidRequest, LockError, LossReason, MemoryMaster};
 use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
+use crate::waiting::backoff::retry;
 
 fn is_taken<T>(refused: &Result<T, LockError>) -> bool {
     matches!(refused, Err(LockError::Taken { .. }))
@@ -178,21 +180,13 @@ async fn a_share_has_no_minimum_hold() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_who_share_a_lock_are_found() {
+async fn s13_a_pause_lasts_until_the_end_of_a_quarantine() {
     let masters = masters::<3>();
-    let here = owned_by(&masters, "a");
-    let there = owned_by(&masters, "b");
-    let _shares = (
-        here.lock(KEY).shared().await.unwrap(),
-        there.lock(KEY).shared().await.unwrap(),
-    );
-    let Inspection::Held(holders) = here.inspect(KEY).await else {
-        panic!("it is held");
-    };
-    let mut owners: Vec<_> = holders
-        .into_iter()
-        .filter_map(|holder| holder.owner)
-        .collect();
-    owners.sort();
-    assert_eq!(owners, ["a", "b"]);
+    restart_all(&masters);
+    let request = redlock(&masters).lock(KEY).retry(retry(2, ms(200)));
+    let began = Instant::now();
+    for result in join_all((0..64).map(|_| request.clone().shared().into_future())).await {
+        drop(result.unwrap());
+    }
+    assert_eq!(began.elapsed(), ms(10_000));
 }

@@ -23,16 +23,6 @@ async fn taken_is_told_from_no_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_holder_whose_other_master_is_down_is_no_tie() {
-    let masters = masters::<3>();
-    take_elsewhere(&masters[..2], None);
-    masters[1].kill();
-    let refused = redlock(&masters).lock(KEY).try_once().await;
-    assert_matches!(refused, Err(LockError::Taken { .. }));
-    assert_eq!(masters[2].executed(), 2, "one attempt, and its release");
-}
-
-#[tokio::test(start_paused = true)]
 async fn one_refusal_beside_two_hung_masters_is_not_busy() {
     let masters = masters::<3>();
     let _holder = redlock(&masters).lock(KEY).await.unwrap();
@@ -101,17 +91,15 @@ async fn a_resource_is_shown_in_errors_and_cut_if_it_is_long() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn used_up_validity_is_told_from_no_quorum() {
+async fn a_wait_that_is_over_says_what_the_last_attempt_came_to() {
     let masters = masters::<3>();
-    delay(&masters, &[0, 60, 60]);
-    let redlock = builder(&masters).master_timeout(ms(1000)).build().unwrap();
-    let began = Instant::now();
-    let refused = redlock.lock(KEY).ttl(ms(100)).try_once().await.unwrap_err();
-    assert_eq!(began.elapsed(), ms(97), "no longer than the validity");
-    assert_matches!(
-        refused,
-        LockError::ValidityUsedUp { ttl, elapsed, .. } if ttl == ms(100) && elapsed == ms(97)
-    );
-    heal(&masters).await;
-    assert_no_keys(&masters);
+    masters.iter().for_each(MemoryMaster::cut_off);
+    let refused = redlock(&masters).lock(KEY).wait(ms(100)).await.unwrap_err();
+    let LockError::WaitedTooLong { last, .. } = &refused else {
+        panic!("{refused}");
+    };
+    assert!(matches!(**last, LockError::NoQuorum { .. }), "{refused}");
+    assert_contains!(refused, &last.to_string());
+    assert_matches!(refused.cause(), LockError::NoQuorum { .. });
+    assert_eq!(refused.report().unwrap().count(Vote::Absent), 3);
 }

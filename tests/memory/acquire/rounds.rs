@@ -3,20 +3,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use redquorum::{Builder, Fault, LockError, MemoryMaster, Vote};
+use redquorum::{LockError, MemoryMaster, Vote};
 use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
-
-#[tokio::test(start_paused = true)]
-async fn s02_the_round_is_won_at_the_reply_that_makes_the_quorum() {
-    let masters = masters::<5>();
-    delay(&masters, &[9, 3, 20, 1, 2]);
-    let began = Instant::now();
-    let lock = redlock(&masters).lock(KEY).ttl(ms(1000)).await.unwrap();
-    assert_eq!(began.elapsed(), ms(6), "the third fastest decides");
-    assert_eq!(lock.remaining(), ms(1000 - 12 - 6));
-}
 
 #[tokio::test(start_paused = true)]
 async fn the_round_is_lost_at_the_reply_that_rules_a_quorum_out() {
@@ -30,53 +20,6 @@ async fn the_round_is_lost_at_the_reply_that_rules_a_quorum_out() {
     assert_eq!((report.count(Vote::Yes), report.count(Vote::No)), (1, 3));
     assert_eq!(report.masters()[4].vote, None, "it was not waited for");
     assert_eq!(report.masters()[1].latency, Some(ms(14)));
-}
-
-#[tokio::test(start_paused = true)]
-async fn p2_needed_masters_get_a_tenth_of_the_ttl_within_the_wait_or_the_explicit_timeout() {
-    for (ttl, wait, explicit, expected) in [
-        (10_000, 0, None, 1000),
-        (60_000, 0, None, 1000),
-        (2000, 0, None, 200),
-        (200, 0, None, 50),
-        (10_000, 300, None, 300),
-        (10_000, 1, None, 50),
-        (10_000, 0, Some(70), 70),
-    ] {
-        let masters = masters::<3>();
-        masters[1..].iter().for_each(MemoryMaster::stall);
-        let builder = builder(&masters).ttl(ms(ttl)).wait(ms(wait));
-        let redlock = explicit
-            .map(ms)
-            .into_iter()
-            .fold(builder, Builder::master_timeout)
-            .build()
-            .unwrap();
-        // The second time, they are known to be silent.
-        for _ in 0..2 {
-            let began = Instant::now();
-            let refused = redlock.lock(KEY).await.unwrap_err();
-            assert_eq!(began.elapsed(), ms(expected));
-            assert_matches!(refused.cause(), LockError::NoQuorum { .. });
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_round_that_takes_longer_than_its_validity_accuses_no_master() {
-    let (masters, redlock) = masters_and_client::<3>();
-    for master in &masters {
-        master.stall();
-    }
-    let early = redlock.lock("short").ttl(ms(20)).try_once().await;
-    assert!(early.is_err());
-    // They had 18 ms to answer, not 50. So none counts as silent, and a health check asks them.
-    for master in redlock.masters().await.masters() {
-        assert!(
-            matches!(master.fault, Some(Fault::TimedOut { .. })),
-            "{master:?}"
-        );
-    }
 }
 
 /// Three masters of which two never grant the lock, and decide after [`ROUND`].
@@ -245,4 +188,14 @@ async fn a_key_that_a_dead_client_left_on_a_minority_does_not_block() {
     assert_eq!(lock.granted(), 3);
     assert_eq!(lock.release().await.unwrap().removed, 3);
     assert_eq!(having(&masters, "dead"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_whose_other_master_is_down_is_no_tie() {
+    let masters = masters::<3>();
+    take_elsewhere(&masters[..2], None);
+    masters[1].kill();
+    let refused = redlock(&masters).lock(KEY).try_once().await;
+    assert_matches!(refused, Err(LockError::Taken { .. }));
+    assert_eq!(masters[2].executed(), 2, "one attempt, and its release");
 }

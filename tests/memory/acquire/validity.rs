@@ -1,10 +1,11 @@
-//! How long a lock that was just taken may be relied on (S2).
+//! How long a lock that was just taken may be relied on (S2), and which TTLs leave it any time.
 
 use std::time::Duration;
 
 use redquorum::{LeaseTooShort, LockError, Wait};
 use tokio::time::{Instant, sleep};
 
+use crate::config::settings::TOO_LONG;
 use crate::helpers::*;
 use crate::support::kind::Kind;
 
@@ -74,20 +75,6 @@ async fn optional_waits_do_not_use_up_the_smallest_validity() {
         let held = call.acquire(Wait::No).await;
         let held = held.unwrap_or_else(|error| panic!("{kind:?}: {error}"));
         assert!(held.lease().remaining() > min_validity, "{kind:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn attempts_that_use_up_their_validity_without_votes_count_for_max_outage() {
-    for hung in [2, 3] {
-        let masters = masters::<3>();
-        masters[..hung].iter().for_each(|master| master.stall());
-        let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
-        let began = Instant::now();
-        let request = redlock.lock(KEY).wait(ms(60_000)).max_outage(ms(2_000));
-        let error = request.await.unwrap_err();
-        assert_matches!(error, LockError::NoQuorum { .. });
-        assert!((ms(2_000)..ms(3_000)).contains(&began.elapsed()), "{error}");
     }
 }
 
@@ -171,4 +158,51 @@ async fn used_up_validity_can_be_waited_through() {
     let lock = redlock.lock(KEY).ttl(ms(100)).await.unwrap();
     assert!(lock.is_valid() && lock.remaining() <= ms(95));
     assert_backed(&lock, &masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn used_up_validity_is_told_from_no_quorum() {
+    let masters = masters::<3>();
+    delay(&masters, &[0, 60, 60]);
+    let redlock = builder(&masters).master_timeout(ms(1000)).build().unwrap();
+    let began = Instant::now();
+    let refused = redlock.lock(KEY).ttl(ms(100)).try_once().await.unwrap_err();
+    assert_eq!(began.elapsed(), ms(97), "no longer than the validity");
+    assert_matches!(
+        refused,
+        LockError::ValidityUsedUp { ttl, elapsed, .. } if ttl == ms(100) && elapsed == ms(97)
+    );
+    heal(&masters).await;
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s02_the_round_is_won_at_the_reply_that_makes_the_quorum() {
+    let masters = masters::<5>();
+    delay(&masters, &[9, 3, 20, 1, 2]);
+    let began = Instant::now();
+    let lock = redlock(&masters).lock(KEY).ttl(ms(1000)).await.unwrap();
+    assert_eq!(began.elapsed(), ms(6), "the third fastest decides");
+    assert_eq!(lock.remaining(), ms(1000 - 12 - 6));
+}
+
+#[tokio::test(start_paused = true)]
+async fn s15_a_ttl_of_the_smallest_validity_is_refused_before_anything_is_sent() {
+    let masters = masters::<3>();
+    let redlock = builder(&masters).min_validity(ms(97)).build().unwrap();
+    let refused = redlock.lock(KEY).ttl(ms(100)).await.unwrap_err();
+    assert_matches!(refused, LockError::Invalid(_));
+    assert_eq!(executed(&masters), [0; 3]);
+    let longer = redlock.lock(KEY).ttl(ms(101)).wait(Wait::No).await;
+    assert!(longer.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn s15_the_shortest_and_the_longest_ttl_can_be_had() {
+    let redlock = redlock(&masters::<3>());
+    for ttl in [ms(3), TOO_LONG - ms(1)] {
+        let lock = redlock.lock(KEY).ttl(ttl).try_once().await.unwrap();
+        assert!(lock.is_valid());
+        lock.release().await.unwrap();
+    }
 }

@@ -33,28 +33,3 @@ async fn the_samples_run() {
     free_exports(redlock).await.unwrap();
     work(redlock, &ticket).await.unwrap_err();
 }
-
-#[tokio::test(start_paused = true)]
-async fn the_advised_downcasts_find_each_error() {
-    use redquorum::{HoldError, LockError};
-
-    let redlock = redlock(&masters::<3>());
-    let _holder = redlock.lock("busy").auto_extend().await.unwrap();
-    for (name, expected) in [("busy", (true, false)), ("", (false, true))] {
-        let guard = anyhow::Error::from(redlock.lock(name).await.unwrap_err());
-        let error = guard.downcast_ref::<LockError>().unwrap();
-        assert_eq!((error.is_busy(), error.is_permanent()), expected);
-
-        let run = redlock
-            .lock(name)
-            .run(async |_| anyhow::Ok(1_u64))
-            .await
-            .unwrap_err();
-        let error = run.downcast_ref::<HoldError>().unwrap();
-        assert_eq!((error.is_busy(), error.is_permanent()), expected);
-
-        let hold = anyhow::Error::from(redlock.lock(name).hold(async |_| 1_u64).await.unwrap_err());
-        let error = hold.downcast_ref::<HoldError<u64>>().unwrap();
-        assert_eq!((error.is_busy(), error.is_permanent()), expected);
-    }
-}

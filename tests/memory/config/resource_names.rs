@@ -36,22 +36,6 @@ async fn a_key_of_more_than_8_kib_is_refused_with_its_length() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s16_no_resource_has_the_key_of_the_counter_of_another() {
-    let masters = masters::<3>();
-    let lock = redlock(&masters).lock("{t}").fenced().await.unwrap();
-    for (prefix, resource) in [("", "{t}:fence"), ("{t", "}:fence"), ("{t}:", "queue")] {
-        let redlock = builder(&masters).key_prefix(prefix).build().unwrap();
-        let refused = redlock.lock(resource).try_once().await.unwrap_err();
-        assert_matches!(
-            refused,
-            LockError::Invalid(InvalidRequest::ReservedKey { .. })
-        );
-        assert_contains!(refused, "{t}:");
-    }
-    lock.release().await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
 async fn any_other_bytes_are_a_resource() {
     let (masters, redlock) = masters_and_client::<3>();
     let resources: [&[u8]; 6] = [

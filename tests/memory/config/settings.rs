@@ -5,13 +5,15 @@ use std::time::Duration;
 use proptest::prelude::*;
 use redquorum::core::InvalidTtl;
 use redquorum::{
-    Config, ConfigError, InvalidRequest, InvalidRetry, InvalidTime, LockError, Retry, Wait,
+    Config, ConfigError, ExtendError, InvalidRequest, InvalidRetry, InvalidTime, LockError, Retry,
 };
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::{read, refused, three};
 use crate::helpers::*;
+use crate::quarantine::take;
+use crate::support::time::SECOND;
 
 #[test]
 fn s15_a_default_ttl_that_cannot_be_had_is_refused() {
@@ -191,22 +193,27 @@ async fn s15_a_ttl_that_cannot_be_had_is_refused_before_anything_is_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s15_the_shortest_and_the_longest_ttl_can_be_had() {
-    let redlock = redlock(&masters::<3>());
-    for ttl in [ms(3), TOO_LONG - ms(1)] {
-        let lock = redlock.lock(KEY).ttl(ttl).try_once().await.unwrap();
-        assert!(lock.is_valid());
-        lock.release().await.unwrap();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s15_a_ttl_of_the_smallest_validity_is_refused_before_anything_is_sent() {
+async fn s13_longer_ttls_than_the_longest_are_refused_before_anything_is_sent() {
     let masters = masters::<3>();
-    let redlock = builder(&masters).min_validity(ms(97)).build().unwrap();
-    let refused = redlock.lock(KEY).ttl(ms(100)).await.unwrap_err();
-    assert_matches!(refused, LockError::Invalid(_));
+    let builder = builder(&masters).ttl(SECOND).max_ttl(5 * SECOND);
+    let redlock = builder.clone().build().unwrap();
+    let too_long = InvalidTime::TooLong {
+        asked: ms(5001),
+        longest: 5 * SECOND,
+    };
+    let refused = take(&redlock, ms(5001)).await.unwrap_err();
+    let LockError::Invalid(InvalidRequest::Time(reason)) = refused else {
+        panic!("{refused}");
+    };
+    assert_eq!(reason, too_long);
     assert_eq!(executed(&masters), [0; 3]);
-    let longer = redlock.lock(KEY).ttl(ms(101)).wait(Wait::No).await;
-    assert!(longer.is_ok());
+
+    let lock = take(&redlock, 5 * SECOND).await.unwrap();
+    let before = executed(&masters);
+    let refused = lock.extend(ms(5001)).await.unwrap_err();
+    assert_matches!(refused, ExtendError::Invalid(reason) if reason == too_long);
+    assert_eq!(executed(&masters), before);
+
+    let refused = builder.ttl(ms(5001)).build().unwrap_err();
+    assert_eq!(refused, ConfigError::Ttl(too_long));
 }

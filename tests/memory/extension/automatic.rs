@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use redquorum::{Guard, LossReason, MemoryMaster, Request};
 use tokio::time::sleep;
 
@@ -163,17 +164,6 @@ async fn s12_renewal_stops_when_the_guard_is_released_or_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s12_renewal_stops_at_a_loss() {
-    let masters = masters::<3>();
-    let lock = keep(&masters, SECOND).await;
-    masters[..2].iter().for_each(MemoryMaster::wipe);
-    sleep(SECOND).await;
-    assert_matches!(lock.loss(), Some(LossReason::Gone { .. }));
-    assert_no_keys(&masters);
-    assert_eq!(executed_in(&masters, HOUR).await, 0);
-}
-
-#[tokio::test(start_paused = true)]
 async fn s12_no_extension_is_sent_after_max_hold() {
     for max_hold in [0, 100, 2_000, 2_500] {
         let masters = masters::<3>();
@@ -264,4 +254,16 @@ async fn locks_are_kept_side_by_side() {
     assert!(locks.iter().all(Guard::is_valid));
     drop(locks);
     assert_no_keys(&masters);
+}
+
+/// As in a `select!` over `&mut extension`, while its other arm works.
+#[tokio::test(start_paused = true)]
+async fn s12_an_extension_that_is_kept_and_not_polled_stops_no_automatic_one() {
+    let masters = masters::<1>();
+    masters[0].delay(ms(1));
+    let lock = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
+    let mut extension = Box::pin(lock.extend(ms(10_000)));
+    assert!((&mut extension).now_or_never().is_none());
+    sleep(ms(30_000)).await;
+    assert_eq!(lock.loss(), None);
 }

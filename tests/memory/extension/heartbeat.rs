@@ -3,12 +3,12 @@
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{HoldError, InvalidRequest, Kind, LockError, LossReason, MemoryMaster, Request};
+use redquorum::{HoldError, Kind, LossReason, MemoryMaster, Request};
 use tokio::time::{Instant, advance, sleep};
 
-use crate::helpers::{KEY, assert_backed, assert_no_keys, executed, masters, ms, redlock, restart};
+use crate::helpers::{KEY, assert_backed, assert_no_keys, executed, masters, ms, redlock};
 
-const TTL: Duration = Duration::from_secs(10);
+pub(crate) const TTL: Duration = Duration::from_secs(10);
 
 /// Beats for a minute, and then hangs.
 async fn is_lost_after_the_last_beat<K: Kind>(request: Request<K>, timeout: Duration) {
@@ -108,54 +108,4 @@ async fn a_beat_without_a_heartbeat_extends_nothing() {
     guard.beat();
     sleep(TTL / 2).await;
     assert_eq!(guard.loss(), Some(LossReason::Expired));
-}
-
-#[tokio::test(start_paused = true)]
-async fn too_short_a_timeout_is_refused() {
-    let masters = masters::<3>();
-    let election = redlock(&masters).election(KEY).heartbeat(ms(9));
-    let refused = election.campaign().await.unwrap_err();
-    assert_matches!(
-        refused,
-        LockError::Invalid(InvalidRequest::Heartbeat { .. })
-    );
-    assert_eq!(executed(&masters), [0; 3]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_late_release_names_what_ended_the_lease() {
-    let redlock = redlock(&masters::<3>());
-    for (request, cause) in [
-        (redlock.lock(KEY).heartbeat(TTL / 2), "`heartbeat`"),
-        (redlock.lock(KEY).auto_extend().max_hold(TTL), "`max_hold`"),
-        (redlock.lock(KEY), "ran out"),
-    ] {
-        let guard = request.await.unwrap();
-        sleep(3 * TTL).await;
-        let error = guard.release().await.unwrap_err().to_string();
-        assert_contains!(error, cause);
-        assert_eq!(error.contains("ran out"), cause == "ran out", "{error}");
-    }
-}
-
-/// An extension that finds a stale key removes it, and is sent again.
-#[tokio::test(start_paused = true)]
-async fn s12_no_extension_is_repeated_after_the_timeout() {
-    for restarts_after in (900..1_000).step_by(10).map(ms) {
-        let masters = masters::<1>();
-        let former = redlock(&masters).lock(KEY).await.unwrap();
-        masters[0].save();
-        former.release().await.unwrap();
-        let request = redlock(&masters).lock(KEY).heartbeat(ms(1_000));
-        let lock = request.await.unwrap();
-        let began = Instant::now();
-        let latest = ms(1_000) + lock.remaining();
-        masters[0].delay(ms(10));
-        sleep(restarts_after).await;
-        restart(&masters[0]);
-        sleep(ms(1_000)).await;
-        assert_eq!(masters[0].get(KEY).as_deref(), Some(lock.token()));
-        let ends = began.elapsed() + lock.remaining();
-        assert!(ends <= latest, "{restarts_after:?}: {ends:?}");
-    }
 }

@@ -14,7 +14,7 @@ fn assert_lost(outcome: Result<Duration, ExtendError>) {
 }
 
 #[track_caller]
-fn assert_unknown(outcome: Result<Duration, ExtendError>, stands: Duration) {
+pub(crate) fn assert_unknown(outcome: Result<Duration, ExtendError>, stands: Duration) {
     match outcome {
         Err(ExtendError::Unknown { remaining, .. }) => assert_eq!(remaining, stands),
         other => panic!("{other:?}"),
@@ -229,31 +229,6 @@ async fn s10_an_extension_that_waits_behind_a_loss_is_lost_too() {
     let (first, second) = tokio::join!(lock.extend(ms(2000)), lock.extend(ms(2000)));
     assert_lost(first);
     assert_lost(second);
-}
-
-#[tokio::test(start_paused = true)]
-async fn s10_a_release_after_an_undecided_extension_leaves_nothing() {
-    for lose in [MemoryMaster::lose_requests, MemoryMaster::lose_replies] {
-        let masters = masters::<3>();
-        let lock = hold(&masters, ms(1000)).await;
-        masters.iter().for_each(|master| lose(master, 1));
-        assert_unknown(lock.extend(ms(60_000)).await, ms(988 - 100));
-        assert_eq!(lock.release().await.unwrap().removed, 3);
-        assert_no_keys(&masters);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s10_the_release_of_an_extended_lock_is_owed_too() {
-    let masters = masters::<3>();
-    let lock = hold(&masters, ms(1000)).await;
-    lock.extend(ms(60_000)).await.unwrap();
-    masters[0].cut_off();
-    lock.release().await.unwrap();
-    sleep(ms(30_000)).await;
-    assert!(masters[0].get(KEY).is_some());
-    masters[0].restart();
-    assert_no_keys(&masters);
 }
 
 #[tokio::test(start_paused = true)]

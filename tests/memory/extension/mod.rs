@@ -1,7 +1,7 @@
 //! Extending a held lock.
 
 pub(crate) mod automatic;
-mod heartbeat;
-mod manual;
+pub(crate) mod heartbeat;
+pub(crate) mod manual;
 mod repair;
 mod reserve;

@@ -1,10 +1,11 @@
 //! An extension sets the key where the holder has no standing grant (S9).
 
-use redquorum::{ExtendError, MemoryMaster, ReleaseError};
+use redquorum::{ExtendError, Fault, Guard, MemoryMaster, ReleaseError, Vote};
 use tokio::time::{sleep, timeout};
 
 use super::automatic::keep;
 use crate::helpers::*;
+use crate::quarantine::take;
 use crate::support::time::SECOND;
 
 #[tokio::test(start_paused = true)]
@@ -44,19 +45,6 @@ async fn s09_a_repair_keeps_a_lease_that_was_extended_by_hand() {
     sleep(ms(1_900)).await;
     assert_eq!(lock.remaining(), left - ms(2_000));
     assert!(masters[0].expires_in(KEY) >= Some(lock.remaining()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn s13_a_short_extension_does_not_shorten_the_quarantine() {
-    let masters = masters::<3>();
-    let redlock = builder(&masters).ttl(ms(100)).build().unwrap();
-    masters[2].kill();
-    let lock = redlock.lock(KEY).ttl(ms(5_000)).await.unwrap();
-    masters[2].restart();
-    masters[1].kill();
-    sleep(ms(1_000)).await;
-    let extended = lock.extend(ms(500)).await;
-    assert_matches!(extended, Err(ExtendError::Unknown { .. }));
 }
 
 /// A replica that is promoted can have the token without having been sent a `SET`.
@@ -153,4 +141,70 @@ async fn s09_a_key_that_was_given_back_is_owed_its_release() {
     lock.release().await.unwrap();
     masters[0].restart();
     assert_no_keys(&masters);
+}
+
+/// A lock on three masters, one of which made no grant, restarted, and was given the key
+/// back; without another one it has no quorum of those that never forgot.
+async fn given_back(quarantine: bool) -> ([MemoryMaster; 3], Guard) {
+    let masters = masters::<3>();
+    let redlock = crate::quarantine::builder(&masters)
+        .restart_quarantine(quarantine)
+        .build();
+    masters[1].kill();
+    let lock = take(&redlock.unwrap(), SECOND).await.unwrap();
+    restart(&masters[1]);
+    lock.extend(SECOND).await.unwrap();
+    sleep(ms(1)).await;
+    assert_eq!(having(&masters, lock.token()), 3, "it was given back");
+    masters[2].stall();
+    (masters, lock)
+}
+
+#[tokio::test(start_paused = true)]
+async fn s13_the_yes_of_a_master_in_quarantine_does_not_extend() {
+    let (masters, lock) = given_back(true).await;
+    let remaining = lock.remaining();
+    let undecided = lock.extend(SECOND).await.unwrap_err();
+    let ExtendError::Unknown { report, .. } = &undecided else {
+        panic!("{undecided}");
+    };
+    assert_eq!(report.count(Vote::Yes), 1);
+    let fault = &report.masters()[1].fault;
+    assert!(matches!(fault, Some(Fault::Quarantined { .. })), "{report}");
+    assert!(lock.remaining() <= remaining, "the deadline stands");
+    // The key lives on all the same, for when the quarantine is over.
+    assert_eq!(masters[1].expires_in(KEY), Some(ms(900)));
+
+    let (_masters, lock) = given_back(false).await;
+    lock.extend(SECOND).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn s13_when_the_quarantine_is_over_a_key_that_was_given_back_extends() {
+    let (masters, lock) = given_back(true).await;
+    masters[2].resume();
+    for _ in 0..4 {
+        sleep(ms(300)).await;
+        lock.extend(SECOND).await.unwrap();
+    }
+    masters[2].stall();
+    lock.extend(SECOND).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_a_grant_that_has_ended_is_no_vote() {
+    let masters = masters::<3>();
+    let lock = redlock(&masters).lock(KEY).await.unwrap();
+    masters[0].kill();
+    for _ in 0..3 {
+        sleep(ms(4_000)).await;
+        lock.extend(ms(10_000)).await.unwrap();
+    }
+    masters[0].restart();
+    lock.extend(ms(10_000)).await.unwrap();
+    sleep(ms(100)).await;
+    assert_eq!(having(&masters, lock.token()), 3, "the key was given back");
+    masters[1].kill();
+    let extended = lock.extend(ms(10_000)).await;
+    assert_matches!(extended, Err(ExtendError::Unknown { .. }));
 }

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use crate::helpers::*;
-use crate::support::kind::Kind;
-use crate::support::time::SECOND;
 use redquorum::{Guard, LossReason, MemoryMaster, Vote, Wait};
 use tokio::time::{Instant, advance, sleep, timeout};
+
+use crate::extension::automatic::{executed_in, keep};
+use crate::extension::heartbeat::TTL;
+use crate::helpers::*;
+use crate::support::kind::Kind;
+use crate::support::time::{HOUR, SECOND};
 
 /// Ends with the reason of the loss and its time, and checks that the lease had
 /// not come to its deadline.
@@ -259,4 +262,31 @@ async fn s11_a_loss_is_heard_in_a_loop_with_frequent_events() {
     masters.iter().for_each(MemoryMaster::wipe);
     let loss = timeout(ms(1), lock.lost()).await;
     assert_matches!(loss, Ok(LossReason::Gone { .. }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn s12_renewal_stops_at_a_loss() {
+    let masters = masters::<3>();
+    let lock = keep(&masters, SECOND).await;
+    masters[..2].iter().for_each(MemoryMaster::wipe);
+    sleep(SECOND).await;
+    assert_matches!(lock.loss(), Some(LossReason::Gone { .. }));
+    assert_no_keys(&masters);
+    assert_eq!(executed_in(&masters, HOUR).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_release_names_what_ended_the_lease() {
+    let redlock = redlock(&masters::<3>());
+    for (request, cause) in [
+        (redlock.lock(KEY).heartbeat(TTL / 2), "`heartbeat`"),
+        (redlock.lock(KEY).auto_extend().max_hold(TTL), "`max_hold`"),
+        (redlock.lock(KEY), "ran out"),
+    ] {
+        let guard = request.await.unwrap();
+        sleep(3 * TTL).await;
+        let error = guard.release().await.unwrap_err().to_string();
+        assert_contains!(error, cause);
+        assert_eq!(error.contains("ran out"), cause == "ran out", "{error}");
+    }
 }

@@ -1,9 +1,12 @@
 //! Held locks through restarts (S20).
 
-use redquorum::{ExtendError, Guard, LockError, LossReason, MemoryMaster, Redlock, Wait};
-use tokio::time::sleep;
+use std::time::Duration;
+
+use redquorum::{Guard, Incident, LockError, LossReason, MemoryMaster, Redlock, Survives, Wait};
+use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
+use crate::max_pause::{PAUSE, QUARANTINE, limited};
 use crate::support::kind::Kind;
 use crate::support::time::HOUR;
 
@@ -35,24 +38,6 @@ async fn s20_locks_of_all_kinds_survive_any_number_of_restarts() {
             lock.release().await.unwrap();
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s20_a_grant_that_has_ended_is_no_vote() {
-    let masters = masters::<3>();
-    let lock = redlock(&masters).lock(KEY).await.unwrap();
-    masters[0].kill();
-    for _ in 0..3 {
-        sleep(ms(4_000)).await;
-        lock.extend(ms(10_000)).await.unwrap();
-    }
-    masters[0].restart();
-    lock.extend(ms(10_000)).await.unwrap();
-    sleep(ms(100)).await;
-    assert_eq!(having(&masters, lock.token()), 3, "the key was given back");
-    masters[1].kill();
-    let extended = lock.extend(ms(10_000)).await;
-    assert_matches!(extended, Err(ExtendError::Unknown { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,4 +177,97 @@ async fn s24_a_token_is_not_removed_from_a_master_that_votes_again() {
     sleep(ms(5_000)).await;
     assert_eq!(masters[0].get(KEY), Some(token));
     assert!(!lock.is_valid());
+}
+
+/// Each master is away for too long to be reclaimed.
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_keeps_locks_at_the_pace_that_is_named() {
+    for (pace, is_kept) in [(Duration::from_secs(10), true), (ms(1_000), false)] {
+        let (masters, redlock) = masters_and_client::<3>();
+        let forecast = redlock.masters().await.forecast(Incident::Restart);
+        assert_eq!(forecast.survives, Survives::Yes);
+        let named = "votes again, about 10s after it is back";
+        assert!(forecast.detail.ends_with(named), "{forecast:?}");
+        let lock = redlock.lock(KEY).auto_extend().await.unwrap();
+        for master in &masters {
+            master.kill();
+            sleep(ms(12_000)).await;
+            master.restart();
+            sleep(pace).await;
+        }
+        assert_eq!(lock.is_valid(), is_kept);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_plain_guards_of_all_kinds_are_reclaimed_within_the_limit() {
+    for pause in [ms(100), PAUSE] {
+        let masters = masters::<3>();
+        let client = || builder(&masters).max_pause(pause).build().unwrap();
+        let holder = client();
+        let mut held = Vec::new();
+        for kind in Kind::ALL.into_iter().filter(|kind| kind.has_guard()) {
+            let call = kind.call(&holder, &format!("{kind:?}"));
+            held.push(call.acquire(Wait::No).await.unwrap());
+        }
+        restart_all(&masters);
+        sleep(pause).await;
+        for guard in held.iter().flat_map(|lock| lock.guards()) {
+            let second = client().lock(guard.resource()).try_once().await;
+            assert_matches!(second, Err(LockError::Taken { .. }));
+            assert!(guard.is_valid(), "{guard:?}");
+        }
+    }
+}
+
+/// The late holder must not take the new holder's key for a stale one.
+#[tokio::test(start_paused = true)]
+async fn s24_a_holder_that_comes_too_late_loses_to_the_new_one() {
+    let masters = masters::<1>();
+    let redlock = limited(&masters);
+    let other = redlock.lock("other").await.unwrap();
+    let late = redlock.lock(KEY).await.unwrap();
+    sleep(PAUSE).await;
+    // This is what a holder finds that has missed the restart and the whole pause: its own count of
+    // the pause has only begun.
+    restart_all(&masters);
+    let newer = other.token();
+    masters[0].set(KEY, newer, Some(QUARANTINE));
+    assert_matches!(late.lost().await, LossReason::Gone { .. });
+    assert_eq!(having(&masters, newer), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s24_a_recent_holder_removes_the_key_of_its_predecessor() {
+    let masters = masters::<1>();
+    let redlock = limited(&masters);
+    let former = redlock.lock(KEY).await.unwrap();
+    masters[0].save();
+    former.release().await.unwrap();
+    let lock = redlock.lock(KEY).await.unwrap();
+    restart_all(&masters);
+    sleep(PAUSE).await;
+    assert_eq!((lock.loss(), having(&masters, lock.token())), (None, 1));
+}
+
+/// An extension that finds a stale key removes it, and is sent again.
+#[tokio::test(start_paused = true)]
+async fn s12_no_extension_is_repeated_after_the_timeout() {
+    for restarts_after in (900..1_000).step_by(10).map(ms) {
+        let masters = masters::<1>();
+        let former = redlock(&masters).lock(KEY).await.unwrap();
+        masters[0].save();
+        former.release().await.unwrap();
+        let request = redlock(&masters).lock(KEY).heartbeat(ms(1_000));
+        let lock = request.await.unwrap();
+        let began = Instant::now();
+        let latest = ms(1_000) + lock.remaining();
+        masters[0].delay(ms(10));
+        sleep(restarts_after).await;
+        restart(&masters[0]);
+        sleep(ms(1_000)).await;
+        assert_eq!(masters[0].get(KEY).as_deref(), Some(lock.token()));
+        let ends = began.elapsed() + lock.remaining();
+        assert!(ends <= latest, "{restarts_after:?}: {ends:?}");
+    }
 }

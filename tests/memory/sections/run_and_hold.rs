@@ -55,19 +55,6 @@ async fn the_value_is_returned_and_the_lock_released() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_question_marks_give_the_locks_error_and_the_sections() {
-    async fn run(masters: &[MemoryMaster]) -> Result<u8, Box<dyn std::error::Error + Send + Sync>> {
-        let seven = request(masters).hold(|_| async { "7".parse::<u8>() });
-        Ok(seven.await??)
-    }
-    let masters = masters::<3>();
-    assert_eq!(run(&masters).await.unwrap(), 7);
-    masters.iter().for_each(MemoryMaster::cut_off);
-    let refused = timeout(60 * SECOND, run(&masters)).await.unwrap();
-    assert!(refused.unwrap_err().to_string().contains("can't lock"));
-}
-
-#[tokio::test(start_paused = true)]
 async fn without_the_lock_the_section_is_not_begun() {
     let masters = masters::<3>();
     take_elsewhere(&masters, None);

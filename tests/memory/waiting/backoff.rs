@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
 
-fn retry(attempts: u32, bound: Duration) -> Retry {
+pub(crate) fn retry(attempts: u32, bound: Duration) -> Retry {
     Retry::default().attempts(attempts).base(bound).cap(bound)
 }
 
@@ -95,24 +95,6 @@ async fn it_is_kept_while_the_masters_refuse_writes() {
     assert_all_kinds_keep_to_it(Obstacle::RefusedWrites).await;
 }
 
-/// Each request that gives up frees the first lock for the next.
-#[tokio::test(start_paused = true)]
-async fn getting_one_of_several_locks_does_not_end_a_pause() {
-    let redlock = redlock(&masters::<3>());
-    let _held = redlock.lock("b").await.unwrap();
-    let request = redlock.lock_all(["a", "b"]).retry(retry(2, ms(200)));
-    let began = Instant::now();
-    let times = join_all((0..64).map(async |_| {
-        request.clone().await.unwrap_err();
-        began.elapsed()
-    }));
-    let mut times = times.await;
-    times.sort();
-    times.dedup();
-    assert!(times.len() > 35, "{times:?}");
-    assert!((ms(140)..=ms(200)).contains(times.last().unwrap()));
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_config_sets_it_by_either_key_even_to_the_default() {
     for (backoff, least, most) in [
@@ -128,43 +110,6 @@ async fn a_config_sets_it_by_either_key_even_to_the_default() {
         let took = time_to_fail(Kind::Plain.call(&redlock, KEY)).await;
         assert!((ms(least)..=ms(most)).contains(&took), "{took:?}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn p3_tasks_with_a_long_backoff_hand_the_lock_on_at_once() {
-    let request = redlock(&masters::<3>()).lock(KEY);
-    let request = request.retry(retry(2, Duration::MAX));
-    let began = Instant::now();
-    join_all((0..64).map(async |number| {
-        let _held = request.clone().await.unwrap();
-        assert_eq!(began.elapsed(), ms(50 * number));
-        sleep(ms(50)).await;
-    }))
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_wait_and_max_outage_end_a_pause() {
-    let masters = masters::<3>();
-    masters.iter().for_each(MemoryMaster::cut_off);
-    let request = redlock(&masters).lock(KEY).retry(retry(9, Duration::MAX));
-    for request in [request.clone().wait(ms(700)), request.max_outage(ms(700))] {
-        let began = Instant::now();
-        request.await.unwrap_err();
-        assert_eq!(began.elapsed(), ms(700));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn s13_a_pause_lasts_until_the_end_of_a_quarantine() {
-    let masters = masters::<3>();
-    restart_all(&masters);
-    let request = redlock(&masters).lock(KEY).retry(retry(2, ms(200)));
-    let began = Instant::now();
-    for result in join_all((0..64).map(|_| request.clone().shared().into_future())).await {
-        drop(result.unwrap());
-    }
-    assert_eq!(began.elapsed(), ms(10_000));
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use redquorum::{LockError, MemoryMaster, Retry, Vote, Wait};
+use redquorum::{LockError, MemoryMaster, Retry, Wait};
 use tokio::time::{Instant, sleep};
 
+use super::backoff::retry;
 use crate::acquire::rounds::{ROUND, contested, tokens_and_attempts};
 use crate::helpers::*;
 
@@ -67,20 +68,6 @@ async fn the_wait_ends_with_the_attempt_under_way_at_the_latest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wait_that_is_over_says_what_the_last_attempt_came_to() {
-    let masters = masters::<3>();
-    masters.iter().for_each(MemoryMaster::cut_off);
-    let refused = redlock(&masters).lock(KEY).wait(ms(100)).await.unwrap_err();
-    let LockError::WaitedTooLong { last, .. } = &refused else {
-        panic!("{refused}");
-    };
-    assert!(matches!(**last, LockError::NoQuorum { .. }), "{refused}");
-    assert_contains!(refused, &last.to_string());
-    assert_matches!(refused.cause(), LockError::NoQuorum { .. });
-    assert_eq!(refused.report().unwrap().count(Vote::Absent), 3);
-}
-
-#[tokio::test(start_paused = true)]
 async fn waiting_for_ever_outlasts_another_owner_and_a_time_without_masters() {
     let masters = masters::<3>();
     let long = Duration::from_secs(300);
@@ -127,5 +114,31 @@ async fn an_attempt_that_is_under_way_when_the_wait_is_over_is_the_last_one() {
         let late = began.elapsed().saturating_sub(ms(wait));
         // The attempt, and two reads that explain a foreign value.
         assert!(late <= 3 * ROUND + ms(2), "{late:?} after {wait} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn attempts_that_use_up_their_validity_without_votes_count_for_max_outage() {
+    for hung in [2, 3] {
+        let masters = masters::<3>();
+        masters[..hung].iter().for_each(|master| master.stall());
+        let redlock = builder(&masters).min_validity(ms(9_500)).build().unwrap();
+        let began = Instant::now();
+        let request = redlock.lock(KEY).wait(ms(60_000)).max_outage(ms(2_000));
+        let error = request.await.unwrap_err();
+        assert_matches!(error, LockError::NoQuorum { .. });
+        assert!((ms(2_000)..ms(3_000)).contains(&began.elapsed()), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_and_max_outage_end_a_pause() {
+    let masters = masters::<3>();
+    masters.iter().for_each(MemoryMaster::cut_off);
+    let request = redlock(&masters).lock(KEY).retry(retry(9, Duration::MAX));
+    for request in [request.clone().wait(ms(700)), request.max_outage(ms(700))] {
+        let began = Instant::now();
+        request.await.unwrap_err();
+        assert_eq!(began.elapsed(), ms(700));
     }
 }

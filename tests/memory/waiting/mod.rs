@@ -1,5 +1,5 @@
 //! Waiting for a busy lock.
 
-mod backoff;
+pub(crate) mod backoff;
 mod giving_up;
 mod same_process;

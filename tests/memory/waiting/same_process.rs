@@ -3,9 +3,11 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
+use futures::future::join_all;
 use redquorum::{LockError, Retry, Wait};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::backoff::retry;
 use crate::helpers::*;
 use crate::support::kind::Kind;
 
@@ -122,5 +124,34 @@ async fn tasks_that_have_waited_out_a_quarantine_follow_each_other_without_a_gap
             let idle = began.elapsed() - ms(10_000) - work * tasks;
             assert!(idle < ms(100), "{tasks} of {kind:?}: {idle:?}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn p3_tasks_with_a_long_backoff_hand_the_lock_on_at_once() {
+    let request = redlock(&masters::<3>()).lock(KEY);
+    let request = request.retry(retry(2, Duration::MAX));
+    let began = Instant::now();
+    join_all((0..64).map(async |number| {
+        let _held = request.clone().await.unwrap();
+        assert_eq!(began.elapsed(), ms(50 * number));
+        sleep(ms(50)).await;
+    }))
+    .await;
+}
+
+/// The first in the queue of a process has its turn, and never polls.
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_kept_and_not_polled_delays_the_next_by_one_poll() {
+    let request = redlock(&masters::<3>()).lock(KEY).wait(Wait::Forever);
+    let lock = request.clone().await.unwrap();
+    let mut kept = request.clone().into_future();
+    timeout(ms(100), &mut kept).await.unwrap_err();
+    let mut next = request.into_future();
+    timeout(ms(100), &mut next).await.unwrap_err();
+    lock.release().await.unwrap();
+    for waiter in [next, kept] {
+        let lock = timeout(ms(1_000), waiter).await.expect("it has its turn");
+        lock.unwrap().release().await.unwrap();
     }
 }
