@@ -84,3 +84,14 @@ async fn a_waiter_gets_it_when_it_expires() {
     assert!(holding(&resource, second.token()).await >= 3);
     second.release().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_prefix_goes_before_the_resource() {
+    let redlock = client::connect(builder().await.key_prefix("app:")).await;
+    let resource = unique("lock");
+    let lock = redlock.lock(&resource).await.unwrap();
+    assert_eq!(lock.resource(), resource.as_bytes());
+    assert!(holding(format!("app:{resource}"), lock.token()).await >= 3);
+    assert_eq!(holding(&resource, lock.token()).await, 0);
+    lock.release().await.unwrap();
+}

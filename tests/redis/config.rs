@@ -1,6 +1,6 @@
-//! Resource names, key prefixes and sources of masters that work on real servers.
+//! Resource names and sources of masters that work on real servers.
 
-use crate::acquire::{builder, holding, redlock};
+use crate::acquire::{holding, redlock};
 use crate::support::masters::{shared, unique};
 use crate::support::wait::LONG_TTL;
 use crate::support::{self, client};
@@ -21,17 +21,6 @@ async fn any_bytes_are_a_resource_and_the_key_is_exactly_them() {
         lock.release().await.unwrap();
         shared().await.assert_free(&resource).await;
     }
-}
-
-#[tokio::test]
-async fn a_prefix_goes_before_the_resource() {
-    let redlock = client::connect(builder().await.key_prefix("app:")).await;
-    let resource = unique("lock");
-    let lock = redlock.lock(&resource).await.unwrap();
-    assert_eq!(lock.resource(), resource.as_bytes());
-    assert!(holding(format!("app:{resource}"), lock.token()).await >= 3);
-    assert_eq!(holding(&resource, lock.token()).await, 0);
-    lock.release().await.unwrap();
 }
 
 #[tokio::test]

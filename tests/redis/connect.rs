@@ -1,7 +1,5 @@
 //! `Builder::connect` on real servers. `memory/connect.rs` has its times.
 
-use std::time::Duration;
-
 use futures::future::join_all;
 use redquorum::{Builder, ConnectError, Redlock, Wait, blocking};
 
@@ -10,7 +8,7 @@ use crate::support::fleet::Fleet;
 use crate::support::sentinels::{GROUP, Group};
 use crate::support::server::Server;
 use crate::support::shards::{DEFAULTS, Shards};
-use crate::support::wait::{LONG_TTL, eventually, finished};
+use crate::support::wait::{eventually, finished};
 
 /// The error of a `connect` that would otherwise wait for ever.
 async fn assert_fails_at_once(builder: Builder, cause: &str) {
@@ -73,23 +71,6 @@ async fn one_sentinel_that_refuses_the_login_is_not_permanent_while_others_are_d
     let error = builder.connect().await.unwrap_err();
     let text = error.to_string();
     assert!(!error.is_permanent() && text.contains("password"), "{text}");
-}
-
-#[tokio::test]
-async fn it_names_an_acl_under_which_max_pause_has_no_effect() {
-    let server = Server::start().await;
-    server
-        .run("ACL SETUSER app on >secret ~app:* &* +@all")
-        .await;
-    let builder = Redlock::builder().masters([format!("redis://app:secret@{}", server.addr())]);
-    let builder = patient(builder)
-        .ttl(LONG_TTL)
-        .max_pause(Duration::from_millis(100));
-    let error = builder.clone().connect().await.unwrap_err().to_string();
-    assert_contains!(error, "{*}:since");
-    server.run("ACL SETUSER app ~{*}:since").await;
-    let redlock = builder.connect().await.unwrap();
-    drop(redlock.lock("app:job").try_once().await.unwrap());
 }
 
 #[tokio::test]

@@ -1,15 +1,17 @@
-//! Five candidates, each a process.
+//! Elections: five candidates that are each a process, and a leader whose runtime is blocked.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use redquorum::{Leadership, LossReason};
 use rustix::process::Signal;
+use tokio::sync::oneshot;
 
 use crate::support::fleet::Fleet;
 use crate::support::process::{self, Process};
 use crate::support::proxy::{Flow, Proxy};
-use crate::support::wait::{LIMIT, until_some};
+use crate::support::runtime::current_thread;
+use crate::support::wait::{LIMIT, finished, until_some};
 use crate::support::{self, client};
 
 /// Nothing has to succeed within it: a leader that loses its lease campaigns again.
@@ -117,4 +119,34 @@ async fn one_successor_follows_a_leader_that_resigns_or_is_stopped_cut_off_or_ki
         }
         leader = successor;
     }
+}
+
+#[tokio::test]
+async fn s12_a_leader_whose_runtime_is_blocked_is_replaced() {
+    let fleet = Fleet::start(3).await;
+    let election = async |label| {
+        client::connect(fleet.builder().owner(label))
+            .await
+            .election("leader")
+    };
+    let ttl = Duration::from_secs(2);
+    let blocked = election("[::1]:80").await.ttl(ttl).heartbeat(ttl / 2);
+    let candidate = election("node-2:8080").await;
+    let (elected, is_elected) = oneshot::channel();
+    let (unblock, is_unblocked) = std::sync::mpsc::channel();
+    let leader = std::thread::spawn(move || {
+        current_thread().block_on(async {
+            let leadership = blocked.campaign().await.unwrap();
+            elected.send(()).unwrap();
+            is_unblocked.recv().unwrap();
+            leadership.beat();
+            leadership.loss()
+        })
+    });
+    finished(is_elected).await.unwrap();
+    let _successor = finished(candidate.campaign()).await.unwrap();
+    let label = candidate.leader().await.unwrap().owner;
+    assert_eq!(label.as_deref(), Some("node-2:8080"));
+    unblock.send(()).unwrap();
+    assert_eq!(leader.join().unwrap(), Some(LossReason::MissedHeartbeat));
 }

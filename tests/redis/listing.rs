@@ -7,7 +7,6 @@ use redquorum::overview::{Markers, Overview, Progress};
 use redquorum::{Builder, HoldError, HolderState, LockKind, LossReason, Outcome, Redlock};
 
 use crate::foreign::builder;
-use crate::support;
 use crate::support::client::{self, connect};
 use crate::support::fleet::Fleet;
 use crate::support::inspect::{self, ask};
@@ -15,6 +14,7 @@ use crate::support::process::{self, Process};
 use crate::support::sentinels::{GROUP, Group};
 use crate::support::shards::Shards;
 use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::{self};
 
 const UUID: &str = "0f8fad5bd9cb469fa16570867728950e";
 
@@ -212,16 +212,6 @@ async fn a_lock_of_the_first_release_is_shown_and_a_leftover_on_a_minority_is_no
     let [lock] = &redlock.list("").await.unwrap().try_into().unwrap();
     assert_eq!(redlock.unlock(lock).await.unwrap(), 1);
     fleet.assert_free("old").await;
-}
-
-#[tokio::test]
-async fn without_scan_list_names_the_cause_and_find_works() {
-    let fleet = Fleet::start_with(1, &["--rename-command", "SCAN", "hidden"]).await;
-    let redlock = fleet.client().await;
-    let _lock = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
-    let error = redlock.list("").await.unwrap_err().to_string();
-    assert_contains!(error, "SCAN", &fleet[0].addr().to_string());
-    assert_eq!(redlock.find("a").await.unwrap().len(), 1);
 }
 
 /// Answers with the number of locks, and with its peak memory where the system tells it.

@@ -1,13 +1,14 @@
-//! `max_pause`: the permissions that it needs, and where it has a warning.
+//! The permissions that `max_pause` needs.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use redquorum::Redlock;
 
 use crate::quarantine::{SHORT, assert_pauses, is_quarantined, limited_user, long_quarantine};
-use crate::support::client::{self, cold, until_health};
+use crate::support::client::{cold, patient, until_health};
 use crate::support::server::Server;
+use crate::support::wait::LONG_TTL;
 
 #[tokio::test]
 async fn s13_a_limited_pause_needs_no_optional_command() {
@@ -38,17 +39,18 @@ async fn s13_the_pause_is_not_limited_while_the_acl_forbids_its_marks() {
 }
 
 #[tokio::test]
-async fn max_pause_is_warned_of_at_an_address_with_replicas() {
-    let primary = Server::start().await;
-    let replica = Server::start().await;
-    let builder = || Redlock::builder().masters([primary.url()]);
-    let limited = || builder().max_pause(std::time::Duration::from_secs(3));
-    let warns = async |builder| {
-        let warnings = client::cold(builder).masters().await.warnings();
-        warnings.concat().contains("SENTINEL FAILOVER")
-    };
-    assert!(!warns(limited()).await);
-    replica.follow(&primary).await;
-    assert!(warns(limited()).await);
-    assert!(!warns(builder()).await);
+async fn it_names_an_acl_under_which_max_pause_has_no_effect() {
+    let server = Server::start().await;
+    server
+        .run("ACL SETUSER app on >secret ~app:* &* +@all")
+        .await;
+    let builder = Redlock::builder().masters([format!("redis://app:secret@{}", server.addr())]);
+    let builder = patient(builder)
+        .ttl(LONG_TTL)
+        .max_pause(Duration::from_millis(100));
+    let error = builder.clone().connect().await.unwrap_err().to_string();
+    assert_contains!(error, "{*}:since");
+    server.run("ACL SETUSER app ~{*}:since").await;
+    let redlock = builder.connect().await.unwrap();
+    drop(redlock.lock("app:job").try_once().await.unwrap());
 }

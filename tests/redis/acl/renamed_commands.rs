@@ -1,12 +1,11 @@
 //! Servers on which `rename-command` has disabled commands, as hardening guides advise.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use futures::future::join_all;
 use redquorum::{Redlock, Wait};
 
-use crate::acl::users::{documented, set_user};
+use super::{assert_nothing_was_denied, restricted, use_plain_locks};
 use crate::support::client::{cold, connect, patient};
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
@@ -168,42 +167,6 @@ async fn without_connect_a_short_section_still_runs() {
 /// The manual's setting for a server that has renamed `DEL`.
 const EXPIRES_BY_UNLINK: [&str; 2] = ["--lazyfree-lazy-expire", "yes"];
 
-/// Allows the manual's lines with these numbers, and returns a client under them.
-async fn restricted(server: &Server, lines: &[usize]) -> Redlock {
-    for line in lines {
-        set_user(server, &documented(*line)).await;
-    }
-    let url = format!("redis://redquorum:password@{}", server.addr());
-    // With the quarantine, a client also stores stamps and reads the configuration.
-    let builder = Redlock::builder().masters([url]).key_prefix("lock:");
-    patient(builder).wait(LIMIT).connect().await.unwrap()
-}
-
-/// Releases locks singly and in a batch, and leaves one to expire.
-async fn use_plain_locks(redlock: &Redlock, server: &Server) {
-    for count in [1, 2, 64] {
-        let names = (0..count).map(|name| name.to_string());
-        let guards = redlock.lock_all(names).await.unwrap();
-        guards.release().await.unwrap();
-    }
-    let request = redlock.lock("expires").ttl(Duration::from_millis(500));
-    let _left = request.await.unwrap();
-    eventually("it expires", async || {
-        server.get("lock:expires").await.is_none()
-    })
-    .await;
-}
-
-async fn assert_nothing_was_denied(server: &Server, case: &str) {
-    let denials: Vec<redis::Value> = server.ask("ACL LOG").await;
-    // On Redis 6, a client can only try what it may do.
-    let version = server.info("server", "redis_version").await;
-    assert!(
-        denials.is_empty() || version.unwrap().starts_with("6."),
-        "{case}: {denials:?}"
-    );
-}
-
 /// The keys that outlast the test, and their values.
 async fn contents(server: &Server) -> Vec<(Vec<u8>, Vec<u8>)> {
     let url = server.url();
@@ -269,14 +232,6 @@ async fn after_every_feature_a_server_restarts_from_its_file_and_its_replica_agr
 }
 
 #[tokio::test]
-async fn plain_locks_add_nothing_to_the_acl_log_under_the_first_line() {
-    let server = Server::start_with(DURABLE).await;
-    let redlock = restricted(&server, &[0]).await;
-    use_plain_locks(&redlock, &server).await;
-    assert_nothing_was_denied(&server, "").await;
-}
-
-#[tokio::test]
 async fn a_server_that_an_expiry_would_break_has_a_warning_until_its_advice_is_followed() {
     let settings = [DURABLE, &["--lazyfree-lazy-expire", "no"], &without("DEL")].concat();
     let server = Server::start_with(&settings).await;
@@ -321,4 +276,14 @@ async fn no_permission_is_advised_for_scripts_that_were_renamed() {
         states.contains("renaming") && !states.contains("+eval"),
         "{states}"
     );
+}
+
+#[tokio::test]
+async fn without_scan_list_names_the_cause_and_find_works() {
+    let fleet = Fleet::start_with(1, &["--rename-command", "SCAN", "hidden"]).await;
+    let redlock = fleet.client().await;
+    let _lock = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
+    let error = redlock.list("").await.unwrap_err().to_string();
+    assert_contains!(error, "SCAN", &fleet[0].addr().to_string());
+    assert_eq!(redlock.find("a").await.unwrap().len(), 1);
 }

@@ -2,7 +2,7 @@
 
 use redquorum::{ExtendError, LockError, Redlock, Wait};
 
-use super::users::redlock;
+use super::redlock;
 use crate::support::client::{cold, connect, patient, until_all_vote};
 use crate::support::imitation::Imitation;
 use crate::support::kind::Kind;

@@ -1,10 +1,12 @@
-//! The loss of one command's reply, at each position of acquire, extend and
-//! release: no wrong verdict, and no key left (S5).
+//! One command's reply is lost or garbled, at each position of acquire, extend and release: no
+//! wrong verdict, and no key left (S5).
 
 use redquorum::{ExtendError, Guard, LockError, Redlock, ReleaseError};
 
+use super::order::{comes_back, one_behind_a_proxy};
 use crate::support::fleet::Fleet;
 use crate::support::proxy::{Flow, Proxy};
+use crate::support::server::Server;
 use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{self, client};
 
@@ -139,4 +141,44 @@ async fn s05_a_lost_reply_of_a_minority_changes_nothing() {
         masters.assert_recovered().await;
     };
     tokio::join!(lose(0), lose(1), lose(2));
+}
+
+#[tokio::test]
+async fn s07_a_reset_in_the_middle_of_a_lock_leaves_nothing() {
+    let server = Server::start().await;
+    let (proxy, redlock) = one_behind_a_proxy(&server).await;
+    for word in ["SET", server.release_command().await] {
+        for _ in 0..5 {
+            proxy.reset_at_reply_to(word);
+            if let Ok(lock) = redlock.lock("a").try_once().await {
+                let _ = lock.release().await;
+            }
+            comes_back(&redlock, &server).await;
+        }
+    }
+    assert_eq!(proxy.replies_lost(), 10);
+}
+
+#[tokio::test]
+async fn s07_garbage_is_a_broken_connection_and_no_vote() {
+    let server = Server::start().await;
+    let (proxy, redlock) = one_behind_a_proxy(&server).await;
+    let garbage: [&[u8]; 6] = [
+        b"?what\r\n",
+        b"+OK",
+        b"$5\r\nab\r\n",
+        b":1\r\n:1\r\n",
+        b"+MAYBE\r\n",
+        b"*1\r\n+OK\r\n",
+    ];
+    for garbage in garbage {
+        proxy.replace_reply_to("SET", garbage);
+        let refused = redlock
+            .lock("a")
+            .retry(support::single_round())
+            .await
+            .unwrap_err();
+        assert_matches!(refused, LockError::NoQuorum { .. });
+        comes_back(&redlock, &server).await;
+    }
 }

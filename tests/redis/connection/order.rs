@@ -14,14 +14,14 @@ use crate::support::wait::{LIMIT, LONG_TTL, eventually, until};
 use crate::support::{self, client};
 
 /// One master behind a proxy, so that everything depends on it.
-async fn one_behind_a_proxy(server: &Server) -> (Proxy, Redlock) {
+pub(super) async fn one_behind_a_proxy(server: &Server) -> (Proxy, Redlock) {
     let proxy = Proxy::in_front_of(server.addr()).await;
     let redlock = client::connect(proxy.builder().ttl(LONG_TTL)).await;
     (proxy, redlock)
 }
 
 /// Whether the lock can be had again, and nothing of former attempts is left.
-async fn comes_back(redlock: &Redlock, server: &Server) {
+pub(super) async fn comes_back(redlock: &Redlock, server: &Server) {
     eventually("the lock can be had again", async || {
         match redlock.lock("a").try_once().await {
             Ok(lock) => lock.release().await.is_ok(),
@@ -107,46 +107,6 @@ async fn s07_no_connection_of_another_is_killed_when_the_numbers_begin_anew() {
     assert_eq!(server.commandstats("client|kill").await, 0);
     for other in &mut others {
         let _: () = redis::cmd("PING").query_async(other).await.unwrap();
-    }
-}
-
-#[tokio::test]
-async fn s07_a_reset_in_the_middle_of_a_lock_leaves_nothing() {
-    let server = Server::start().await;
-    let (proxy, redlock) = one_behind_a_proxy(&server).await;
-    for word in ["SET", server.release_command().await] {
-        for _ in 0..5 {
-            proxy.reset_at_reply_to(word);
-            if let Ok(lock) = redlock.lock("a").try_once().await {
-                let _ = lock.release().await;
-            }
-            comes_back(&redlock, &server).await;
-        }
-    }
-    assert_eq!(proxy.replies_lost(), 10);
-}
-
-#[tokio::test]
-async fn s07_garbage_is_a_broken_connection_and_no_vote() {
-    let server = Server::start().await;
-    let (proxy, redlock) = one_behind_a_proxy(&server).await;
-    let garbage: [&[u8]; 6] = [
-        b"?what\r\n",
-        b"+OK",
-        b"$5\r\nab\r\n",
-        b":1\r\n:1\r\n",
-        b"+MAYBE\r\n",
-        b"*1\r\n+OK\r\n",
-    ];
-    for garbage in garbage {
-        proxy.replace_reply_to("SET", garbage);
-        let refused = redlock
-            .lock("a")
-            .retry(support::single_round())
-            .await
-            .unwrap_err();
-        assert_matches!(refused, LockError::NoQuorum { .. });
-        comes_back(&redlock, &server).await;
     }
 }
 

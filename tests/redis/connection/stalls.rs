@@ -1,12 +1,14 @@
-//! A connection to a server that stalls is kept (P5).
+//! A connection to a server that stalls is kept (P5), and one that died silently is replaced (P2).
 
 use tokio::time::sleep;
 
-use crate::support::client::{connect, until_all_vote};
+use crate::support::client::{self, connect, until_all_vote};
+use crate::support::fleet::Fleet;
+use crate::support::proxy::Proxy;
 use crate::support::server::Server;
 use crate::support::shards::{DEFAULTS, Shards};
 use crate::support::time::SECOND;
-use crate::support::wait::{LONG_TTL, eventually};
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
 use crate::support::{builder, inspect};
 
 #[tokio::test]
@@ -49,5 +51,19 @@ async fn p5_a_cluster_node_that_stalls_keeps_its_connection() {
     until_all_vote(&redlock).await;
     for master in redlock.masters().await.masters() {
         assert_eq!(master.last_error, None);
+    }
+}
+
+/// The timeout leaves a busy machine time for the new connections, if they are made in time.
+#[tokio::test]
+async fn p2_a_single_attempt_replaces_connections_that_died_silently() {
+    for masters in [1, 3] {
+        let fleet = Fleet::start(masters).await;
+        let proxies = fleet.proxies().await;
+        let builder = crate::support::builder().masters(proxies.iter().map(Proxy::url));
+        let redlock = client::connect(builder.ttl(LONG_TTL).master_timeout(LIMIT / 2)).await;
+        proxies.iter().for_each(Proxy::half_open);
+        let guard = redlock.lock("a").try_once().await.unwrap();
+        guard.release().await.unwrap();
     }
 }

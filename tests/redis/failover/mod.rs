@@ -3,7 +3,7 @@
 mod cluster;
 mod endpoint;
 mod sentinel;
-mod sentinel_peers;
+pub mod sentinel_peers;
 
 use redquorum::{Builder, Redlock};
 

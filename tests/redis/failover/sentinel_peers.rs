@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 
 use futures::future::join_all;
-use redquorum::{Builder, Incident, Redlock, Survives};
+use redquorum::Builder;
 use tokio::time::sleep;
 
+use crate::support;
 use crate::support::client::{
     cold, connect, patient, until_all_vote, until_health, until_healthy, until_unhealthy,
     until_warned,
@@ -14,20 +15,19 @@ use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::time::SECOND;
 use crate::support::wait::eventually;
-use crate::support::{self};
 
 fn listing(sentinels: impl IntoIterator<Item = String>) -> Builder {
     support::builder().sentinel(format!("redis://{GROUP}"), sentinels)
 }
 
-struct Watched {
+pub struct Watched {
     primary: Server,
     replica: Server,
-    sentinels: Vec<Server>,
+    pub sentinels: Vec<Server>,
 }
 
 impl Watched {
-    async fn start(count: usize) -> Self {
+    pub async fn start(count: usize) -> Self {
         Self::start_with(count, &[]).await
     }
 
@@ -54,7 +54,7 @@ impl Watched {
         }
     }
 
-    async fn with_hidden_replica() -> Self {
+    pub async fn with_hidden_replica() -> Self {
         let group = Self::start_with(3, &["--replica-announced", "no"]).await;
         let replicas = format!("SENTINEL REPLICAS {GROUP}");
         for sentinel in &group.sentinels {
@@ -126,19 +126,6 @@ async fn s23_a_sentinel_that_misses_its_peers_counts_only_while_it_hears_the_rep
     }
     group.sentinels[2].cont();
     until_all_vote(&running).await;
-}
-
-#[tokio::test]
-async fn the_forecast_of_a_crash_names_the_sentinels_timeout_although_no_replica_is_announced() {
-    let group = Watched::with_hidden_replica().await;
-    let sentinels = group.sentinels.iter().map(Server::url);
-    let builder = Redlock::builder().sentinel(format!("redis://{GROUP}"), sentinels);
-    let states = cold(patient(builder)).masters().await;
-    let crash = states.forecast(Incident::Crash);
-    assert!(
-        crash.detail.contains("down-after-milliseconds"),
-        "{crash:?}"
-    );
 }
 
 /// `SENTINEL REPLICAS` omits it, but the other sentinels can promote it. The second client may not
@@ -288,15 +275,4 @@ async fn an_acl_that_hides_the_peers_works_with_a_warning() {
                 .all(|warning| warning.contains("+sentinel|sentinels"))
         );
     }
-}
-
-#[tokio::test]
-async fn two_sentinels_are_too_few_to_survive_a_crash() {
-    let group = Watched::start(2).await;
-    let builder =
-        Redlock::builder().sentinel(format!("redis://{GROUP}"), [group.sentinels[0].url()]);
-    let states = cold(patient(builder)).masters().await;
-    let crash = states.forecast(Incident::Crash);
-    assert_eq!(crash.survives, Survives::No);
-    assert!(crash.detail.contains("run three"), "{crash:?}");
 }

@@ -4,11 +4,16 @@
 use std::sync::{Arc, Mutex};
 
 use redquorum::{MemoryMaster, Redlock};
+use rustix::process::Signal;
 use ureq::typestate::WithBody;
 
+use super::processes::TTL;
+use crate::support::client::{connect, patient};
+use crate::support::fleet::Fleet;
+use crate::support::process::{self, Process};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::LIMIT;
+use crate::support::wait::{LIMIT, LONG_TTL};
 use crate::{guarded_put, guarded_set, guarded_update};
 
 /// The tokens of an owner and of the next one.
@@ -140,4 +145,75 @@ fn request(url: &str, token: &str) -> ureq::RequestBuilder<WithBody> {
 fn put(url: &str, value: &str, token: &str) -> u16 {
     let answer = request(url, token).send(value).unwrap();
     answer.status().as_u16()
+}
+
+/// The clocks of two masters jump past the TTL while the lock is held: two
+/// owners at once are possible then, which is beyond what a lease can prevent.
+#[tokio::test]
+async fn s16_two_owners_by_clocks_that_jumped_are_told_apart_by_the_resource() {
+    let fleet = Fleet::start(3).await;
+    let resource = Server::start().await;
+    let redlock = connect(patient(fleet.builder()).ttl(LONG_TTL)).await;
+    let first = redlock.lock("a").fenced().await.unwrap();
+    fleet.until_held(&first.lease()).await;
+    for master in fleet.iter().take(2) {
+        master.run("PEXPIRE a 0").await;
+    }
+    let second = fleet.client().await.lock("a").fenced().await.unwrap();
+    assert!(first.is_valid() && second.is_valid(), "both believe it");
+    let mut connection = resource.connection().await;
+    for (owner, value, is_written) in [(second, "second", true), (first, "first", false)] {
+        let written = guarded_set::set(&mut connection, "stock", value, owner.fencing_token());
+        assert_eq!(written.await, Ok(is_written));
+    }
+    assert_eq!(resource.get("stock").await.unwrap(), b"second");
+}
+
+/// Not a test: an owner that writes when its parent says so.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by the test of a process that is stopped"]
+async fn owner_that_writes() {
+    let Some((masters, resource)) = process::argument::<(Vec<String>, String)>() else {
+        return;
+    };
+    let builder = support::builder().masters(masters).ttl(TTL);
+    let redlock = connect(support::pin_timeout(builder).wait(LIMIT)).await;
+    let lock = redlock.lock("a").auto_extend().fenced().await.unwrap();
+    process::answer(&"held");
+    // Some work, in the middle of which it is stopped: then, without another look at
+    // its lease, its write.
+    let token = lock.fencing_token();
+    process::requests::<()>().next().unwrap();
+    let mut connection = support::inspect::connection(&resource).await;
+    let written = guarded_set::set(&mut connection, "stock", "late", token).await;
+    process::answer(&written.unwrap());
+}
+
+#[tokio::test]
+async fn s16_the_write_of_a_process_that_was_stopped_past_its_lease_is_refused() {
+    let fleet = Fleet::start(3).await;
+    let resource = Server::start().await;
+    let argument = (fleet.urls(), resource.url());
+    let mut sleeper = Process::test("fencing::guarded_writes::owner_that_writes", &argument);
+    assert_eq!(sleeper.answer::<String>().await, "held");
+
+    sleeper.signal(Signal::STOP);
+    let next = fleet.client().await;
+    let next = next.lock("a").fenced().await.unwrap();
+    let mut connection = resource.connection().await;
+    let mut write = async |value| {
+        let written = guarded_set::set(&mut connection, "stock", value, next.fencing_token());
+        written.await.unwrap()
+    };
+    assert!(write("mine").await);
+
+    sleeper.signal(Signal::CONT);
+    sleeper.tell(&()).await;
+    assert!(
+        !sleeper.answer::<bool>().await,
+        "the late write was accepted"
+    );
+    assert!(sleeper.wait().await.success());
+    assert_eq!(resource.get("stock").await.unwrap(), b"mine");
+    assert!(write("once more").await);
 }

@@ -1,8 +1,6 @@
 //! Fencing tokens of several processes, on real masters (S16). While it holds the lock,
 //! each appends its token to one file: the order there is that of the owners.
 
-use crate::guarded_set;
-
 use std::collections::HashSet;
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -10,14 +8,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use redquorum::{Redlock, Wait};
-use rustix::process::Signal;
-use support::client::{cold, connect};
-use support::fleet::Fleet;
-use support::process::{self, Process};
-use support::server::Server;
-use support::wait::{LIMIT, eventually};
 
-const TTL: Duration = Duration::from_millis(500);
+use crate::support::client::cold;
+use crate::support::fleet::Fleet;
+use crate::support::process::{self, Process};
+use crate::support::wait::eventually;
+
+pub(super) const TTL: Duration = Duration::from_millis(500);
 const PROCESSES: usize = 4;
 
 /// Not a test: a process that takes the lock until its parent says that it is over.
@@ -146,53 +143,4 @@ async fn s16_tokens_of_four_processes_increase_while_masters_come_back_empty() {
     let tokens = writers.tokens();
     assert_increasing(&tokens);
     assert!(skips(&tokens) > 0, "no counter was lost");
-}
-
-/// Not a test: an owner that writes when its parent says so.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by the test of a process that is stopped"]
-async fn owner_that_writes() {
-    let Some((masters, resource)) = process::argument::<(Vec<String>, String)>() else {
-        return;
-    };
-    let builder = support::builder().masters(masters).ttl(TTL);
-    let redlock = connect(support::pin_timeout(builder).wait(LIMIT)).await;
-    let lock = redlock.lock("a").auto_extend().fenced().await.unwrap();
-    process::answer(&"held");
-    // Some work, in the middle of which it is stopped: then, without another look at
-    // its lease, its write.
-    let token = lock.fencing_token();
-    process::requests::<()>().next().unwrap();
-    let mut connection = support::inspect::connection(&resource).await;
-    let written = guarded_set::set(&mut connection, "stock", "late", token).await;
-    process::answer(&written.unwrap());
-}
-
-#[tokio::test]
-async fn s16_the_write_of_a_process_that_was_stopped_past_its_lease_is_refused() {
-    let fleet = Fleet::start(3).await;
-    let resource = Server::start().await;
-    let argument = (fleet.urls(), resource.url());
-    let mut sleeper = Process::test("fencing::processes::owner_that_writes", &argument);
-    assert_eq!(sleeper.answer::<String>().await, "held");
-
-    sleeper.signal(Signal::STOP);
-    let next = fleet.client().await;
-    let next = next.lock("a").fenced().await.unwrap();
-    let mut connection = resource.connection().await;
-    let mut write = async |value| {
-        let written = guarded_set::set(&mut connection, "stock", value, next.fencing_token());
-        written.await.unwrap()
-    };
-    assert!(write("mine").await);
-
-    sleeper.signal(Signal::CONT);
-    sleeper.tell(&()).await;
-    assert!(
-        !sleeper.answer::<bool>().await,
-        "the late write was accepted"
-    );
-    assert!(sleeper.wait().await.success());
-    assert_eq!(resource.get("stock").await.unwrap(), b"mine");
-    assert!(write("once more").await);
 }

@@ -2,14 +2,13 @@
 
 use redquorum::Redlock;
 
-use crate::guarded_set;
 use crate::quarantine::incomplete_info::imitated;
 use crate::support::client::{connect, patient, until_all_vote};
 use crate::support::fleet::Fleet;
 use crate::support::imitation::Imitation;
 use crate::support::inspect;
 use crate::support::server::{DURABLE, Server};
-use crate::support::wait::{LONG_TTL, eventually};
+use crate::support::wait::eventually;
 
 /// Takes the lock a few times. Asserts that each token is larger than `last`, and stores it there.
 async fn assert_increase(redlock: &Redlock, last: &mut u64) {
@@ -93,28 +92,6 @@ async fn s16_the_token_of_a_lagging_replica_that_was_promoted_is_larger() {
     assert_increase(&redlock, &mut last).await;
     let redlock = connect(replica.builder()).await;
     assert_increase(&redlock, &mut last).await;
-}
-
-/// The clocks of two masters jump past the TTL while the lock is held: two
-/// owners at once are possible then, which is beyond what a lease can prevent.
-#[tokio::test]
-async fn s16_two_owners_by_clocks_that_jumped_are_told_apart_by_the_resource() {
-    let fleet = Fleet::start(3).await;
-    let resource = Server::start().await;
-    let redlock = connect(patient(fleet.builder()).ttl(LONG_TTL)).await;
-    let first = redlock.lock("a").fenced().await.unwrap();
-    fleet.until_held(&first.lease()).await;
-    for master in fleet.iter().take(2) {
-        master.run("PEXPIRE a 0").await;
-    }
-    let second = fleet.client().await.lock("a").fenced().await.unwrap();
-    assert!(first.is_valid() && second.is_valid(), "both believe it");
-    let mut connection = resource.connection().await;
-    for (owner, value, is_written) in [(second, "second", true), (first, "first", false)] {
-        let written = guarded_set::set(&mut connection, "stock", value, owner.fencing_token());
-        assert_eq!(written.await, Ok(is_written));
-    }
-    assert_eq!(resource.get("stock").await.unwrap(), b"second");
 }
 
 #[tokio::test]

@@ -2,8 +2,10 @@
 
 use redquorum::{Incident, MarkerIncident, Redlock, Survives};
 
-use crate::support::client::{self, cold, connect, until_health};
+use crate::failover::sentinel_peers::Watched;
+use crate::support::client::{self, cold, connect, patient, until_health};
 use crate::support::fleet::Fleet;
+use crate::support::sentinels::GROUP;
 use crate::support::server::Server;
 use crate::support::shards::Shards;
 use crate::support::time::SECOND;
@@ -119,4 +121,28 @@ async fn the_outcome_of_a_restart_is_unknown_without_an_uptime() {
     let forecast = states.forecast(redquorum::Incident::Restart);
     assert_eq!(forecast.survives, redquorum::Survives::Unknown, "{states}");
     assert!(forecast.detail.contains("uptime"), "{states}");
+}
+
+#[tokio::test]
+async fn two_sentinels_are_too_few_to_survive_a_crash() {
+    let group = Watched::start(2).await;
+    let builder =
+        Redlock::builder().sentinel(format!("redis://{GROUP}"), [group.sentinels[0].url()]);
+    let states = cold(patient(builder)).masters().await;
+    let crash = states.forecast(Incident::Crash);
+    assert_eq!(crash.survives, Survives::No);
+    assert!(crash.detail.contains("run three"), "{crash:?}");
+}
+
+#[tokio::test]
+async fn the_forecast_of_a_crash_names_the_sentinels_timeout_although_no_replica_is_announced() {
+    let group = Watched::with_hidden_replica().await;
+    let sentinels = group.sentinels.iter().map(Server::url);
+    let builder = Redlock::builder().sentinel(format!("redis://{GROUP}"), sentinels);
+    let states = cold(patient(builder)).masters().await;
+    let crash = states.forecast(Incident::Crash);
+    assert!(
+        crash.detail.contains("down-after-milliseconds"),
+        "{crash:?}"
+    );
 }

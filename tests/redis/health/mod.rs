@@ -13,9 +13,7 @@ use crate::support::client::{
 };
 use crate::support::fleet::Fleet;
 use crate::support::proxy::Proxy;
-use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
-use crate::support::shards::Shards;
 
 #[tokio::test]
 async fn the_state_of_the_masters_is_known_from_the_start() {
@@ -100,24 +98,6 @@ async fn a_server_that_refuses_writes_is_reported_with_cause_and_remedy() {
     );
 }
 
-#[tokio::test]
-async fn sentinels_and_cluster_nodes_are_no_independent_masters() {
-    let sentinel = Server::start_with(&["--sentinel"]).await;
-    until_unhealthy(
-        &cold(support::builder().masters([sentinel.url()])),
-        &["it is a sentinel"],
-    )
-    .await;
-    let shards = Shards::start(3, 0).await;
-    for node in shards.urls() {
-        until_unhealthy(
-            &cold(support::builder().masters([node])),
-            &["one node of a cluster"],
-        )
-        .await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_connection_that_extends_locks_is_checked_too() {
     let server = Server::start_with(&["--requirepass", "old"]).await;
@@ -137,32 +117,6 @@ async fn tolerance_counts_the_servers_that_may_still_fail() {
         })
         .await;
         fleet[down].kill();
-    }
-}
-
-#[tokio::test]
-async fn a_master_on_which_locks_can_t_be_extended_is_unhealthy() {
-    for command in ["eval", "pexpire", "del"] {
-        let server = Server::start().await;
-        server.run(&format!("ACL SETUSER default -{command}")).await;
-        let redlock = cold(server.builder());
-        until_unhealthy(&redlock, &[&format!("+{command}")]).await;
-    }
-}
-
-#[tokio::test]
-async fn a_replica_gets_one_remedy_that_holds_with_and_without_sentinels() {
-    let fleet = Fleet::start(2).await;
-    let sentinel = watching(fleet[0].addr().port(), &[]).await;
-    fleet[0].replicate(&fleet[1]).await;
-    let direct = fleet[0].builder();
-    let watched = support::builder().sentinel(format!("redis://{GROUP}"), [sentinel.url()]);
-    for builder in [direct, watched] {
-        let states = cold(builder).masters().await;
-        assert_eq!(states.masters()[0].fault, Some(Fault::Replica));
-        let report = states.to_string();
-        assert_eq!(report.matches("its primary").count(), 1, "{report}");
-        assert!(!report.contains("configure"), "{report}");
     }
 }
 

@@ -1,7 +1,11 @@
-//! Warnings about settings under which an old primary would go on granting locks.
+//! Warnings about servers and settings with which a restart or a failover may give a lock two holders.
 
-use crate::support::client::{cold, until_healthy, until_warned};
+use redquorum::Redlock;
+
+use crate::quarantine::incomplete_info::imitated;
+use crate::support::client::{self, cold, until_healthy, until_warned};
 use crate::support::fleet::Fleet;
+use crate::support::imitation::Imitation;
 use crate::support::server::Server;
 use crate::support::shards::Shards;
 
@@ -35,4 +39,36 @@ async fn min_replicas_to_write_must_be_too_high_for_two_primaries() {
     until_warned(&redlock, "min-replicas-to-write to 2").await;
     server.run("CONFIG SET min-replicas-to-write 2").await;
     until_healthy(&redlock).await;
+}
+
+#[tokio::test]
+async fn max_pause_is_warned_of_at_an_address_with_replicas() {
+    let primary = Server::start().await;
+    let replica = Server::start().await;
+    let builder = || Redlock::builder().masters([primary.url()]);
+    let limited = || builder().max_pause(std::time::Duration::from_secs(3));
+    let warns = async |builder| {
+        let warnings = client::cold(builder).masters().await.warnings();
+        warnings.concat().contains("SENTINEL FAILOVER")
+    };
+    assert!(!warns(limited()).await);
+    replica.follow(&primary).await;
+    assert!(warns(limited()).await);
+    assert!(!warns(builder()).await);
+}
+
+#[tokio::test]
+async fn missing_guarantees_are_reported() {
+    let server = Server::start().await;
+    for (imitation, warning) in [
+        (Imitation::DRAGONFLY, "run it without failover"),
+        (Imitation::GARNET, "run it without failover"),
+        (
+            Imitation::zeros(&["run_id", "master_replid"]),
+            "can't be identified",
+        ),
+    ] {
+        let url = imitated(&server, imitation).await;
+        until_warned(&cold(support::builder().masters([url])), warning).await;
+    }
 }

@@ -1,45 +1,14 @@
-//! The expiry warning and the heartbeat, which must not depend on the holder's runtime.
+//! The expiry warning, which must not depend on the holder's runtime.
 
 use std::time::Duration;
 
 use redquorum::LossReason;
-use tokio::sync::oneshot;
 
 use crate::support::client;
 use crate::support::fleet::Fleet;
-use crate::support::runtime::current_thread;
 use crate::support::wait::{LONG_TTL, eventually, finished};
 
 const TTL: Duration = Duration::from_secs(2);
-
-#[tokio::test]
-async fn s12_a_leader_whose_runtime_is_blocked_is_replaced() {
-    let fleet = Fleet::start(3).await;
-    let election = async |label| {
-        client::connect(fleet.builder().owner(label))
-            .await
-            .election("leader")
-    };
-    let blocked = election("[::1]:80").await.ttl(TTL).heartbeat(TTL / 2);
-    let candidate = election("node-2:8080").await;
-    let (elected, is_elected) = oneshot::channel();
-    let (unblock, is_unblocked) = std::sync::mpsc::channel();
-    let leader = std::thread::spawn(move || {
-        current_thread().block_on(async {
-            let leadership = blocked.campaign().await.unwrap();
-            elected.send(()).unwrap();
-            is_unblocked.recv().unwrap();
-            leadership.beat();
-            leadership.loss()
-        })
-    });
-    finished(is_elected).await.unwrap();
-    let _successor = finished(candidate.campaign()).await.unwrap();
-    let label = candidate.leader().await.unwrap().owner;
-    assert_eq!(label.as_deref(), Some("node-2:8080"));
-    unblock.send(()).unwrap();
-    assert_eq!(leader.join().unwrap(), Some(LossReason::MissedHeartbeat));
-}
 
 #[tokio::test]
 async fn the_warning_needs_no_timer_and_comes_while_masters_hang() {

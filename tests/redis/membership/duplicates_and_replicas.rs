@@ -1,5 +1,5 @@
-//! One server has one vote, under however many names, and a replica has none
-//! (S14).
+//! One server has one vote, under however many names, and a replica has none (S14). Nor has a sentinel
+//! or a cluster node that is listed as an independent master.
 
 use std::collections::HashSet;
 use std::time::Instant;
@@ -7,9 +7,11 @@ use std::time::Instant;
 use redquorum::{ConfigError, ExtendError, Fault, LockError, Redlock, ReleaseError};
 
 use crate::quarantine::{assert_promoted, grow_up, long_quarantine};
-use crate::support::client::{cold, connect, state, until_health};
+use crate::support::client::{cold, connect, state, until_health, until_unhealthy};
 use crate::support::fleet::Fleet;
 use crate::support::sentinels::{GROUP, watching};
+use crate::support::server::Server;
+use crate::support::shards::Shards;
 use crate::support::wait::{LIMIT, LONG_TTL};
 
 /// A client of five masters, of which the last is the first under another name.
@@ -134,4 +136,38 @@ async fn s14_groups_with_one_name_have_a_vote_for_each_primary() {
         states.voting() == 2 && states.masters().iter().all(|master| master.connected)
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_replica_gets_one_remedy_that_holds_with_and_without_sentinels() {
+    let fleet = Fleet::start(2).await;
+    let sentinel = watching(fleet[0].addr().port(), &[]).await;
+    fleet[0].replicate(&fleet[1]).await;
+    let direct = fleet[0].builder();
+    let watched = support::builder().sentinel(format!("redis://{GROUP}"), [sentinel.url()]);
+    for builder in [direct, watched] {
+        let states = cold(builder).masters().await;
+        assert_eq!(states.masters()[0].fault, Some(Fault::Replica));
+        let report = states.to_string();
+        assert_eq!(report.matches("its primary").count(), 1, "{report}");
+        assert!(!report.contains("configure"), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn sentinels_and_cluster_nodes_are_no_independent_masters() {
+    let sentinel = Server::start_with(&["--sentinel"]).await;
+    until_unhealthy(
+        &cold(support::builder().masters([sentinel.url()])),
+        &["it is a sentinel"],
+    )
+    .await;
+    let shards = Shards::start(3, 0).await;
+    for node in shards.urls() {
+        until_unhealthy(
+            &cold(support::builder().masters([node])),
+            &["one node of a cluster"],
+        )
+        .await;
+    }
 }

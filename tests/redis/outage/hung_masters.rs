@@ -9,7 +9,6 @@ use tokio::time::timeout;
 
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
-use crate::support::proxy::Proxy;
 use crate::support::server::Server;
 use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
 use crate::support::{client, inspect};
@@ -150,20 +149,6 @@ async fn requests_do_not_pile_up_on_a_hung_server() {
         assert!(calls < most, "the server got {calls} of {command}");
     }
     fleet.assert_no_keys().await;
-}
-
-/// The timeout leaves a busy machine time for the new connections, if they are made in time.
-#[tokio::test]
-async fn p2_a_single_attempt_replaces_connections_that_died_silently() {
-    for masters in [1, 3] {
-        let fleet = Fleet::start(masters).await;
-        let proxies = fleet.proxies().await;
-        let builder = crate::support::builder().masters(proxies.iter().map(Proxy::url));
-        let redlock = client::connect(builder.ttl(LONG_TTL).master_timeout(LIMIT / 2)).await;
-        proxies.iter().for_each(Proxy::half_open);
-        let guard = redlock.lock("a").try_once().await.unwrap();
-        guard.release().await.unwrap();
-    }
 }
 
 /// The hung master may be the one that would have the queue, and would break a tie.

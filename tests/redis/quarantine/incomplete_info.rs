@@ -3,7 +3,7 @@
 use redquorum::{Incident, Survives};
 
 use super::*;
-use crate::support::client::{connect, until_warned};
+use crate::support::client::connect;
 use crate::support::imitation::Imitation;
 use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, answer, watching};
@@ -58,22 +58,6 @@ async fn s13_a_false_uptime_does_not_count() {
     verdict(&redlock).await;
     let forecast = redlock.masters().await.forecast(Incident::Restart);
     assert_eq!(forecast.survives, Survives::Unknown, "{}", forecast.detail);
-}
-
-#[tokio::test]
-async fn missing_guarantees_are_reported() {
-    let server = Server::start().await;
-    for (imitation, warning) in [
-        (Imitation::DRAGONFLY, "run it without failover"),
-        (Imitation::GARNET, "run it without failover"),
-        (
-            Imitation::zeros(&["run_id", "master_replid"]),
-            "can't be identified",
-        ),
-    ] {
-        let url = imitated(&server, imitation).await;
-        until_warned(&cold(support::builder().masters([url])), warning).await;
-    }
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 
 mod appendfsync_always;
 pub mod incomplete_info;
+mod promoted_replicas;
 mod reclaim;
 mod replaced;
 mod restarts;

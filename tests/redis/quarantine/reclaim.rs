@@ -1,8 +1,9 @@
 //! Held locks survive restarts (S20): the procedures of the runbook.
 
 use futures::future::{join_all, try_join_all};
-use redquorum::{Guard, LockError, LossReason};
+use redquorum::{ExtendError, Guard, LockError, LossReason};
 
+use super::restarts::one_in_quarantine;
 use super::*;
 use crate::support::client::{connect, until_all_vote};
 use crate::support::fleet::Fleet;
@@ -177,4 +178,23 @@ async fn s20_a_late_reclaim_does_not_outlive_the_release() {
     })
     .await;
     fleet.assert_free("a").await;
+}
+
+/// The last master never grants the lock, so the holder has nothing to reclaim there (S20).
+#[tokio::test]
+async fn s13_the_yes_of_a_master_that_was_given_the_key_back_does_not_extend() {
+    let (fleet, redlock) = one_in_quarantine().await;
+    let lock = redlock.lock("a").await.unwrap();
+    eventually("the key is given back", async || {
+        lock.extend(LONG).await.unwrap();
+        fleet[2].get("a").await == Some(lock.token().into())
+    })
+    .await;
+    fleet[0].run("ACL SETUSER default -@all").await;
+    let undecided = lock.extend(LONG).await.unwrap_err();
+    let ExtendError::Unknown { report, .. } = &undecided else {
+        panic!("{undecided}");
+    };
+    let fault = report.masters()[2].fault.as_ref();
+    assert!(is_quarantined(fault), "{report}");
 }

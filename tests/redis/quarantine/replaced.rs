@@ -1,16 +1,15 @@
-//! What takes a master's place at its address may lack the master's locks: another
-//! server, or a replica that was promoted. It has no vote for the quarantine, however
-//! long it has been up (S13).
+//! Another server that takes a master's place at its address may lack the master's locks. It has
+//! no vote for the quarantine, however long it has been up (S13).
 
 use futures::future::join_all;
 
 use super::*;
-use crate::support::client::{connect, until_unhealthy};
+use crate::support::client::connect;
 use crate::support::fleet::Fleet;
 use crate::support::proxy::Proxy;
 use crate::support::server::DURABLE;
 
-async fn until_age_restarts(redlock: &Redlock, changed: Instant) {
+pub(super) async fn until_age_restarts(redlock: &Redlock, changed: Instant) {
     until_health(redlock, |states| {
         let age = states.masters()[0].age;
         age.is_some_and(|age| age <= changed.elapsed())
@@ -31,24 +30,6 @@ async fn s13_another_server_at_a_known_address_is_in_quarantine_even_if_it_syncs
         assert_pauses(&redlock, replaced).await;
     };
     join_all([&[], DURABLE].map(replace)).await;
-}
-
-#[tokio::test]
-async fn s13_a_promoted_replica_counts_from_when_it_is_first_seen_even_if_it_syncs_always() {
-    let promote = async |args| {
-        let server = promoted_replica(args).await;
-        assert_promotion_is_marked(server.url()).await;
-    };
-    join_all([&[], DURABLE].map(promote)).await;
-}
-
-#[tokio::test]
-async fn s13_a_promoted_replica_that_takes_no_mark_counts_from_the_connection() {
-    let server = promoted_replica(&[]).await;
-    let url = limited_user(&server, "resetkeys ~orders:*").await;
-    let connected = Instant::now();
-    assert_promoted(&cold(long_quarantine([url])), connected).await;
-    assert!(server.keys().await.is_empty(), "it has a mark");
 }
 
 /// Both sync always. What the replica has it keeps at a restart, and that may be less than
@@ -81,29 +62,4 @@ async fn s13_a_restart_that_a_proxy_of_the_protocol_hides_is_noticed_some_time()
     until_age_restarts(&redlock, slipped).await;
     let cause = verdict(&redlock).await.last_error.unwrap();
     assert_contains!(cause, "not the same any more");
-}
-
-#[tokio::test]
-async fn s13_a_master_that_was_a_replica_under_an_idle_connection_counts_from_its_promotion() {
-    let fleet = Fleet::start(2).await;
-    let redlock = cold(long_quarantine([fleet[0].url()]));
-    until_aged(&redlock, SECOND).await;
-    fleet[0].follow(&fleet[1]).await;
-    let promoted = Instant::now();
-    fleet[0].run("REPLICAOF NO ONE").await;
-    until_age_restarts(&redlock, promoted).await;
-    assert_promoted(&redlock, promoted).await;
-}
-
-/// Behind Sentinel, a new primary refuses writes until a replica has attached.
-#[tokio::test]
-async fn s13_a_marker_that_was_refused_at_the_promotion_is_left_later() {
-    let server = promoted_replica(&["--min-replicas-to-write", "1"]).await;
-    let redlock = cold(long_quarantine([server.url()]));
-    until_unhealthy(&redlock, &["NOREPLICAS"]).await;
-    server.run("CONFIG SET min-replicas-to-write 0").await;
-    eventually("the marker is there", async || {
-        server.keys().await.len() == 1
-    })
-    .await;
 }

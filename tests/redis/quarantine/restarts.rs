@@ -1,7 +1,7 @@
 //! A master that came up lately, and may have forgotten its locks, has no vote (S13).
 
 use futures::future::join_all;
-use redquorum::{ExtendError, LockError};
+use redquorum::LockError;
 
 use super::*;
 use crate::support::client::{connect, until_voting};
@@ -41,7 +41,7 @@ async fn s13_a_wait_that_ends_before_the_quarantine_of_a_single_master_is_refuse
 }
 
 /// Three masters, of which the last is in quarantine.
-async fn one_in_quarantine() -> (Fleet, Redlock) {
+pub(super) async fn one_in_quarantine() -> (Fleet, Redlock) {
     let fleet = Fleet::start_with(3, DURABLE).await;
     fleet[0].mark_data("").await;
     fleet[1].mark_data("").await;
@@ -61,25 +61,6 @@ async fn s13_a_lock_that_is_free_in_quarantine_wakes_nobody() {
     };
     assert!(matches!(*last, LockError::Taken { .. }), "{last}");
     assert!(attempts < 8, "{attempts}");
-}
-
-/// The last master never grants the lock, so the holder has nothing to reclaim there (S20).
-#[tokio::test]
-async fn s13_the_yes_of_a_master_that_was_given_the_key_back_does_not_extend() {
-    let (fleet, redlock) = one_in_quarantine().await;
-    let lock = redlock.lock("a").await.unwrap();
-    eventually("the key is given back", async || {
-        lock.extend(LONG).await.unwrap();
-        fleet[2].get("a").await == Some(lock.token().into())
-    })
-    .await;
-    fleet[0].run("ACL SETUSER default -@all").await;
-    let undecided = lock.extend(LONG).await.unwrap_err();
-    let ExtendError::Unknown { report, .. } = &undecided else {
-        panic!("{undecided}");
-    };
-    let fault = report.masters()[2].fault.as_ref();
-    assert!(is_quarantined(fault), "{report}");
 }
 
 #[tokio::test]

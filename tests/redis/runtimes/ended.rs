@@ -1,8 +1,12 @@
-//! What becomes of the connections and pending releases of a runtime that has ended.
+//! What becomes of the connections, pending releases and futures of a runtime that has ended.
+
+use futures::FutureExt;
+use redquorum::{LossReason, blocking};
 
 use super::multiple::{BOTH_KINDS, Master};
-use crate::support::runtime::multi_thread;
-use crate::support::wait::eventually;
+use crate::support::fleet::Fleet;
+use crate::support::runtime::{current_thread, multi_thread};
+use crate::support::wait::{LIMIT, eventually};
 
 #[test]
 fn connections_of_runtimes_that_ended_are_closed() {
@@ -73,4 +77,29 @@ fn s07_the_connection_of_a_runtime_that_ended_is_closed_before_its_releases_are_
         lock.release().await.unwrap();
         assert_eq!(master.server.get("a").await, None);
     });
+}
+
+#[test]
+fn s11_a_loss_is_reported_to_a_future_that_outlives_its_runtime() {
+    let main = current_thread();
+    let fleet = main.block_on(Fleet::start(1));
+    for runtime in [current_thread, multi_thread] {
+        for is_polled_before in [false, true] {
+            let runtime = runtime();
+            let request = fleet.cold_client().lock("a").into_future();
+            let guard = runtime.block_on(request).unwrap();
+            let mut lost = Box::pin(guard.lost());
+            if is_polled_before {
+                assert_eq!(runtime.block_on(async { (&mut lost).now_or_never() }), None);
+            }
+            let handle = runtime.handle().clone();
+            drop(runtime);
+
+            // As in `spawn_blocking` with `Handle::block_on`, while the runtime shuts down.
+            assert_eq!(handle.block_on(async { (&mut lost).now_or_never() }), None);
+            main.block_on(fleet[0].wipe());
+            let loss = blocking::block_on(async { tokio::time::timeout(LIMIT, lost).await });
+            assert_matches!(loss, Ok(LossReason::Gone { .. }));
+        }
+    }
 }

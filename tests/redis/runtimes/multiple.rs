@@ -2,14 +2,17 @@
 //! what must go on runs on the library's own thread: so it makes no difference to a lock which
 //! runtimes are idle, or have ended.
 
-use redquorum::{Guard, Redlock};
+use redquorum::{Guard, Redlock, Wait};
 use tokio::runtime::Runtime;
+use tokio::time::sleep;
 
 use super::blocked::masters;
+use crate::support::fleet::Fleet;
 use crate::support::proxy::Proxy;
 use crate::support::runtime::{current_thread, multi_thread};
 use crate::support::server::Server;
-use crate::support::wait::LONG_TTL;
+use crate::support::time::ms;
+use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{client, inspect};
 
 /// A master behind a proxy, and a coordinator of its own; the runtime that the
@@ -102,4 +105,40 @@ fn a_runtime_that_is_idle_stops_no_other() {
         });
     }
     idle.block_on(held.release()).unwrap();
+}
+
+/// A connection that is new, or that answers again after a delay, wakes its waiters. So only the
+/// simulation can count attempts from the start.
+#[tokio::test]
+async fn a_waiter_in_another_runtime_falls_idle_however_the_holder_came_by_the_lock() {
+    let fleet = Fleet::start(1).await;
+    let holder = client::connect(fleet.builder().ttl(LONG_TTL)).await;
+    let lock = holder.lock("resumed").await.unwrap();
+    let permit = holder.lock("resumed").one_of(1).await.unwrap();
+    let mut held = vec![holder.lock("read").shared().await.unwrap()];
+    for guard in [lock, permit.into()] {
+        let ticket = guard.detach(LONG_TTL).await.unwrap();
+        held.push(holder.resume(&ticket).await.unwrap());
+    }
+    let released = holder.lock("leftover").await.unwrap();
+    let restore = format!("SET leftover {} EX 3600", released.token());
+    released.release().await.unwrap();
+    fleet[0].run(&restore).await;
+
+    let other = tokio::runtime::Runtime::new().unwrap();
+    for resource in ["resumed", "{resumed}:permit:0", "read", "leftover"] {
+        let before = fleet[0].commandstats("set").await;
+        let waiter = other.spawn(holder.lock(resource).wait(Wait::Forever).into_future());
+        let has_tried = async || fleet[0].commandstats("set").await > before;
+        eventually("the first attempt", has_tried).await;
+        let is_idle = async || {
+            let before = fleet[0].commandstats("set").await;
+            sleep(ms(300)).await;
+            fleet[0].commandstats("set").await == before
+        };
+        eventually(&format!("no attempts for {resource}"), is_idle).await;
+        waiter.abort();
+        waiter.await.expect_err("it was still waiting");
+    }
+    other.shutdown_background();
 }

@@ -1,40 +1,14 @@
-//! Timers belong to a runtime, which may end, be paused, or have no timer.
+//! Timers belong to a runtime, which may be paused, or have no timer.
 
 use std::time::Duration;
 
 use futures::FutureExt;
-use redquorum::{LossReason, Wait, blocking};
+use redquorum::{LossReason, Wait};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, pause};
 
 use crate::support::fleet::Fleet;
-use crate::support::runtime::{current_thread, multi_thread};
-use crate::support::wait::LIMIT;
-
-#[test]
-fn s11_a_loss_is_reported_to_a_future_that_outlives_its_runtime() {
-    let main = current_thread();
-    let fleet = main.block_on(Fleet::start(1));
-    for runtime in [current_thread, multi_thread] {
-        for is_polled_before in [false, true] {
-            let runtime = runtime();
-            let request = fleet.cold_client().lock("a").into_future();
-            let guard = runtime.block_on(request).unwrap();
-            let mut lost = Box::pin(guard.lost());
-            if is_polled_before {
-                assert_eq!(runtime.block_on(async { (&mut lost).now_or_never() }), None);
-            }
-            let handle = runtime.handle().clone();
-            drop(runtime);
-
-            // As in `spawn_blocking` with `Handle::block_on`, while the runtime shuts down.
-            assert_eq!(handle.block_on(async { (&mut lost).now_or_never() }), None);
-            main.block_on(fleet[0].wipe());
-            let loss = blocking::block_on(async { tokio::time::timeout(LIMIT, lost).await });
-            assert_matches!(loss, Ok(LossReason::Gone { .. }));
-        }
-    }
-}
+use crate::support::runtime::current_thread;
 
 #[test]
 fn a_runtime_without_a_timer_can_wait_for_a_loss_and_for_releases() {

@@ -7,46 +7,9 @@ use redquorum::{LockError, Retry, Wait};
 use tokio::time::sleep;
 
 use super::{call, ms};
-use crate::support::client;
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind::Plain;
-use crate::support::wait::{LONG_TTL, eventually, finished};
-
-/// A connection that is new, or that answers again after a delay, wakes its waiters. So only the
-/// simulation can count attempts from the start.
-#[tokio::test]
-async fn a_waiter_in_another_runtime_falls_idle_however_the_holder_came_by_the_lock() {
-    let fleet = Fleet::start(1).await;
-    let holder = client::connect(fleet.builder().ttl(LONG_TTL)).await;
-    let lock = holder.lock("resumed").await.unwrap();
-    let permit = holder.lock("resumed").one_of(1).await.unwrap();
-    let mut held = vec![holder.lock("read").shared().await.unwrap()];
-    for guard in [lock, permit.into()] {
-        let ticket = guard.detach(LONG_TTL).await.unwrap();
-        held.push(holder.resume(&ticket).await.unwrap());
-    }
-    let released = holder.lock("leftover").await.unwrap();
-    let restore = format!("SET leftover {} EX 3600", released.token());
-    released.release().await.unwrap();
-    fleet[0].run(&restore).await;
-
-    let other = tokio::runtime::Runtime::new().unwrap();
-    for resource in ["resumed", "{resumed}:permit:0", "read", "leftover"] {
-        let before = fleet[0].commandstats("set").await;
-        let waiter = other.spawn(holder.lock(resource).wait(Wait::Forever).into_future());
-        let has_tried = async || fleet[0].commandstats("set").await > before;
-        eventually("the first attempt", has_tried).await;
-        let is_idle = async || {
-            let before = fleet[0].commandstats("set").await;
-            sleep(ms(300)).await;
-            fleet[0].commandstats("set").await == before
-        };
-        eventually(&format!("no attempts for {resource}"), is_idle).await;
-        waiter.abort();
-        waiter.await.expect_err("it was still waiting");
-    }
-    other.shutdown_background();
-}
+use crate::support::wait::finished;
 
 /// One has a key that nobody releases, and one refuses writes: two of three look free.
 #[tokio::test]

@@ -21,7 +21,7 @@ pub fn call(kind: Kind, redlock: &Redlock) -> Call {
 }
 
 /// A request whose holder makes this kind wait until it releases.
-fn rival(kind: Kind, redlock: &Redlock) -> Call {
+pub fn rival(kind: Kind, redlock: &Redlock) -> Call {
     let mut call = call(kind, redlock);
     if kind.is_once() || matches!(kind, Kind::Shared | Kind::MinHold) {
         call.kind = Kind::Plain;

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
 use redquorum::{Redlock, Retry};
-use tokio::runtime::Runtime;
 
 use super::helpers::{self, without_polls};
 use super::{acquire, call, ms, rival, spawn, until_queued};
+use crate::runtimes::blocked::block_worker;
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind::{self, Plain};
 use crate::support::proxy::Proxy;
@@ -90,65 +89,6 @@ async fn a_waiter_is_woken_when_masters_come_back() {
         master.restart().await;
     }
     waiter.await.unwrap();
-}
-
-/// Blocks the runtime's only worker until the result is dropped.
-async fn block_worker(runtime: &Runtime) -> std::sync::mpsc::Sender<()> {
-    let (unblock, blocked) = std::sync::mpsc::channel();
-    let (started, is_blocked) = tokio::sync::oneshot::channel();
-    runtime.spawn(async move { (started.send(()), blocked.recv()) });
-    is_blocked.await.unwrap();
-    unblock
-}
-
-/// The holder's runtime is blocked, so its release is retried on the library's connections. The
-/// waiter has joined over those.
-#[tokio::test]
-async fn a_retried_release_wakes_the_waiter() {
-    for masters in [1, 3] {
-        let fleet = Fleet::start(masters).await;
-        // A section can't end while its runtime is blocked.
-        let kinds = Kind::ALL.into_iter().filter(|kind| kind.has_guard());
-        let checks = kinds.map(async |kind| {
-            let size = if kind == Kind::SomeOf { 2 } else { 1 };
-            let redlock = without_polls(&fleet).await;
-            let other = multi_thread();
-            let held = other.spawn(acquire(rival(kind, &redlock).size(size)));
-            let held = held.await.unwrap();
-            let _unblock = block_worker(&other).await;
-            drop(held);
-            let waiter = spawn(call(kind, &redlock).size(size));
-            assert!(waiter.await.is_ok(), "{kind:?} on {masters}");
-            other.shutdown_background();
-        });
-        // Each check has about 30 files open.
-        stream::iter(checks).buffer_unordered(3).count().await;
-    }
-}
-
-/// The holder's runtime is blocked, so the waiter's commands overtake the release.
-#[tokio::test]
-async fn a_release_wakes_a_waiter_in_another_runtime() {
-    let fleet = Fleet::start(1).await;
-    let redlock = without_polls(&fleet).await;
-    let other = multi_thread();
-    for (name, waits_before_the_release) in [("a", true), ("b", false)] {
-        let mut request = call(Plain, &redlock);
-        request.name = name.to_owned();
-        let held = other.spawn(acquire(request.clone())).await.unwrap();
-        let unblock = block_worker(&other).await;
-        let waiter = spawn(request);
-        if waits_before_the_release {
-            tokio::task::yield_now().await;
-        }
-        drop(held);
-        // The release is soon retried on other connections, so the waiter may be served already.
-        let has_joined = async || fleet.queued(name).await == 1 || waiter.is_finished();
-        eventually("the waiter has joined", has_joined).await;
-        drop(unblock);
-        waiter.await.unwrap();
-    }
-    other.shutdown_background();
 }
 
 /// The holder was woken by this master, and won on the others: its `SET` never arrived here, and
