@@ -9,8 +9,8 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use futures::FutureExt;
+use futures::future::join_all;
 use redquorum::{HoldError, LockError, Outcome, Redlock, Wait};
 use tokio::time::sleep;
 
