@@ -55,6 +55,18 @@ const MASTER_UP: &str = r#"
 0   rq list --markers | grep '{job}:once:a:run'
 0   rq top --count 1 && rq top ke -n 2 --interval 100ms
 0   rq top -n 1 --stuck-after 1s --leader a --leader b
+0   rq run a -n -x -o -- true && rq run a --nonblock --exclusive --close -- true
+0   rq run a --nb -e -- true && rq run a --nonblocking -s --timeout 5 -- true
+0   rq run skipped --min-hold 1m -- true
+75  rq run skipped -n -- true
+9   rq run skipped -n -E 9 -- true
+9   rq run skipped -w 0 --conflict-exit-code 9 -- true
+8   rq run job --once a --until-success --done-exit-code 8 -- true
+0   rq status --max-ttl 2m
+2   REDQUORUM_MAX_TTL=nonsense rq status
+0   rq status --accept-risk expiry,failover,insecure,key-prefix,max-pause,no-quarantine,permissions,sentinels
+0   rq status --strict --json | grep '"unaccepted":.*{"risk":"no-quarantine","warning":"'
+78  rq status --strict
 7   rq run a -- sh -c 'exit 7'
 143 rq run a -- sh -c 'kill $$'
 2   rq run a

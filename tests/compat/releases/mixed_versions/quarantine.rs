@@ -8,11 +8,13 @@ use crate::support::imitation::Imitation;
 use crate::support::wait::eventually;
 
 /// The version that writes a mark, and the version that reads it.
-const PAIRS: [(&str, &str); 4] = [
+const PAIRS: [(&str, &str); 6] = [
     ("5e6e89e", CURRENT),
     (CURRENT, "5e6e89e"),
     ("2472fb6", CURRENT),
     (CURRENT, "2472fb6"),
+    ("261324a", CURRENT),
+    (CURRENT, "261324a"),
 ];
 
 #[tokio::test]
@@ -79,7 +81,8 @@ async fn s13_a_server_with_a_false_uptime_is_as_old_as_the_mark_of_the_other_ver
 
 #[tokio::test]
 async fn s13_a_server_whose_clock_was_set_back_is_as_old_as_the_other_versions_second_mark() {
-    for (writer, reader) in [("2472fb6", CURRENT), (CURRENT, "2472fb6")] {
+    // 5e6e89e has no second mark.
+    for (writer, reader) in &PAIRS[2..] {
         let server = Server::start().await;
         let run_id = info(&server, "server", "run_id").await;
         let (seconds, _): (u64, u64) = server.ask("TIME").await;
