@@ -227,6 +227,17 @@ pub(crate) const ENDPOINT_OVERLAPS: Overlaps = Overlaps {
     forced: secs(15),
 };
 
+/// A replica that has not acknowledged for this long may have left. It acknowledges once a second.
+pub(crate) const REPLICA_SILENT_AFTER: Duration = secs(2);
+
+/// Each connection checks its address at a random moment within this time after it has noticed that
+/// the primary lacks a replica.
+pub(crate) const ADDRESS_CHECK_SPREAD: Duration = secs(5);
+
+/// While a replica stays away, hangs of the primary cause at most one more check in this time.
+/// Otherwise the checks of many clients could keep causing the next hang.
+pub(crate) const ADDRESS_RECHECK_PAUSE: Duration = secs(30);
+
 /// The initial interval between tries to prove that a promotion was a switchover, which lost no
 /// write.
 pub(crate) const SWITCHOVER_POLL: Duration = ms(50);
@@ -311,6 +322,10 @@ pub(crate) const LONGEST_LOCAL_STREAK: Duration = ms(10);
 /// How often admission control checks the capacity while requests wait.
 pub(crate) const ADMISSION_TICK: Duration = ms(1);
 
+/// If the masters have replied, and none of many active requests ends within this time, admission
+/// control checks whether anybody still polls them.
+pub(crate) const ACTIVE_REQUESTS_IDLE_AFTER: Duration = ms(50);
+
 /// The initial limit on how long `lock_all` keeps some locks while it waits for another. The limit
 /// grows to twice the longest wait so far, or holders with long critical sections would starve the
 /// request.
@@ -356,6 +371,11 @@ mod tests {
         for overlaps in [SENTINEL_OVERLAPS, CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS] {
             assert!(overlaps.restart <= overlaps.planned && overlaps.planned <= overlaps.forced);
         }
+        // A client leaves a primary within the overlap after that has lost a replica.
+        assert!(
+            REPLICA_SILENT_AFTER + INFO_POLL_INTERVAL + ADDRESS_CHECK_SPREAD + 2 * CONFIRM_INTERVAL
+                < ENDPOINT_OVERLAPS.planned
+        );
         assert!(OUT_OF_ORDER_HOLD < PARTIAL_HOLD / 2);
     }
 

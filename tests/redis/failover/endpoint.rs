@@ -1,7 +1,13 @@
-//! A fixed address, and a primary that stays up but refuses writes.
+//! A fixed address, and a primary that stays up although the address has left it.
+
+use std::future::pending;
+use std::net::SocketAddr;
 
 use futures::future::join_all;
 use redquorum::{Redlock, Wait};
+use tokio::io::copy;
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::client;
 use crate::support::proxy::Proxy;
@@ -132,4 +138,76 @@ async fn a_quarantine_does_not_hide_that_the_new_primary_lacks_replicas() {
 
     new.run("CONFIG SET min-replicas-to-write 1").await;
     until_refused(&running, "use a longer wait").await;
+}
+
+/// The primary hangs, is replaced, and resumes without hearing that its replica has left.
+async fn assert_leaves_a_cut_off_primary(replicas: usize) {
+    let mut old = Server::start_with(&["--repl-timeout", "3600"]).await;
+    let (new, other) = tokio::join!(Server::start(), Server::start());
+    let replication = HalfOpenPipe::to(old.addr()).await;
+    new.run(&format!("REPLICAOF 127.0.0.1 {}", replication.port))
+        .await;
+    eventually("the replica has synced", async || {
+        let link = new.info("replication", "master_link_status").await;
+        link.as_deref() == Some("up")
+    })
+    .await;
+    if replicas == 2 {
+        other.follow(&old).await;
+    }
+    let address = Proxy::in_front_of(old.addr()).await;
+    let connect = || client::connect(address.builder());
+    let (holder, requester, _idle) = tokio::join!(connect(), connect(), connect());
+    let _held = holder.lock("held").auto_extend().await.unwrap();
+
+    let before = address.connections();
+    old.stop();
+    eventually("a trial waits for the hung server", async || {
+        assert!(requester.lock("asked").try_once().await.is_err());
+        address.connections() > before
+    })
+    .await;
+    new.run("REPLICAOF NO ONE").await;
+    address.lead_to(new.addr());
+    old.cont();
+
+    eventually("all clients have left", async || {
+        old.client_ids().await.is_empty()
+    })
+    .await;
+    let listed = old.info("replication", "connected_slaves").await;
+    assert_eq!(listed, Some(replicas.to_string()));
+}
+
+/// Carries one connection, and never tells the server that the client has closed it.
+struct HalfOpenPipe {
+    port: u16,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl HalfOpenPipe {
+    async fn to(server: SocketAddr) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let task = tokio::spawn(async move {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let mut server = TcpStream::connect(server).await.unwrap();
+            let (mut from_client, mut to_client) = client.split();
+            let (mut from_server, mut to_server) = server.split();
+            tokio::select! {
+                _ = copy(&mut from_client, &mut to_server) => {}
+                _ = copy(&mut from_server, &mut to_client) => {}
+            }
+            pending().await
+        });
+        Self {
+            port,
+            _task: AbortOnDropHandle::new(task),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn s13_clients_leave_a_replaced_primary_that_still_lists_its_replica() {
+    join_all([1, 2].map(assert_leaves_a_cut_off_primary)).await;
 }

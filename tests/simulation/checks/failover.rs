@@ -128,7 +128,7 @@ pub(crate) fn kept(
             world.saw(kind);
             if plan.is_orderly(failover) {
                 world.coverage.borrow_mut().saw_once(P1);
-            } else if matches!(failover.kind, Kind::Crash | Kind::CutOff) {
+            } else if matches!(failover.kind, Kind::Crash | Kind::CutOff | Kind::Freeze) {
                 world.saw("a lock was kept through an unplanned failover");
             }
             if !has(failover.new, since.max(failover.promoted)) {
@@ -160,7 +160,7 @@ fn must_be_served(plan: &Plan, client: usize, asked: Duration, exempt: &Exemptio
     let Some(failover) = latest(plan) else {
         return true;
     };
-    let is_unplanned = matches!(failover.kind, Kind::Crash | Kind::CutOff);
+    let is_unplanned = matches!(failover.kind, Kind::Crash | Kind::CutOff | Kind::Freeze);
     // A second failover starts the pause again.
     let is_second = plan.failovers[0].begins < failover.begins;
     !exempt.excuse(Exemption::UnplannedFailover, is_unplanned)

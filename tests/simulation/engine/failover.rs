@@ -7,7 +7,7 @@
 //!
 //! These runs have the seeds from 1 000 000 on. Three clients hold and request every kind of lock
 //! until the quarantine is over. After that, each client that can reach the primary must get a
-//! lock. A client lists one sentinel or all three. There are four kinds of failover:
+//! lock. A client lists one sentinel or all three. There are five kinds of failover:
 //!
 //! - After `SENTINEL FAILOVER`, the old primary accepts writes until it is demoted, up to 11 s
 //!   later. The sentinels name the new one within 3 s. An endpoint follows within 2 s, or leads to
@@ -15,6 +15,7 @@
 //! - In a `FAILOVER` or a coordinated Sentinel failover, the old primary pauses for up to 0.3 s and
 //!   becomes a replica. Sentinel closes its connections. The clocks' rates are at most 0.43 % off.
 //! - After a crash, the old primary is replaced within 5 s.
+//! - A frozen primary is replaced within 12 s, and resumes up to 12 s after the endpoint has moved.
 //! - In a partition, the old primary goes on for ever, with one sentinel and some clients. Other
 //!   clients reach the new side, or both. At an endpoint, it has `min-replicas-to-write`.
 //!
@@ -124,6 +125,11 @@ fn advance(world: &World, plan: &Plan, failover: &Failover) {
             &both[..1 + usize::from(failover.is_balanced)],
         );
     }
+    if is_due(failover.thawed, "the old primary resumes") {
+        // It reads the acknowledgements that the replica sent before its promotion.
+        old.lose_touch_with_replica();
+        world.network().set_master(old.index, Health::Up);
+    }
     if is_due(failover.demoted, "the old primary is demoted") {
         old.demote();
         world.network().set_master(old.index, Health::Up);
@@ -152,7 +158,9 @@ fn advance(world: &World, plan: &Plan, failover: &Failover) {
 fn begin(world: &World, plan: &Plan, failover: &Failover) {
     match failover.kind {
         Kind::Forced => {}
-        Kind::Coordinated => world.network().set_master(failover.old, Health::Stalled),
+        Kind::Coordinated | Kind::Freeze => {
+            world.network().set_master(failover.old, Health::Stalled)
+        }
         Kind::Crash => world.masters[failover.old].kill(world, plan.partition_hangs),
         Kind::CutOff => set_paths(world, plan),
     }
@@ -160,6 +168,7 @@ fn begin(world: &World, plan: &Plan, failover: &Failover) {
         (Route::Sentinel, Kind::Forced) => "sentinels replaced a running primary",
         (Route::Endpoint, Kind::Forced) => "an endpoint left a running primary",
         (_, Kind::Coordinated) => "a primary stepped down",
+        (_, Kind::Freeze) => "a frozen primary was replaced",
         (_, Kind::Crash) => "a primary crashed",
         (_, Kind::CutOff) => "a primary was cut off",
     });

@@ -356,6 +356,13 @@ impl Master {
     pub(crate) fn set_replicas(&self, count: u32) {
         self.server.borrow_mut().replication.replicas = count;
     }
+
+    /// The server hears from one of its replicas for the last time, but the connection stays open.
+    pub(crate) fn lose_touch_with_replica(&self) {
+        let replication = &mut self.server().replication;
+        replication.replicas -= 1;
+        replication.silent_replicas.push(now());
+    }
 }
 
 /// What the checks ask.

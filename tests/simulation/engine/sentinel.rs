@@ -56,7 +56,7 @@ fn silence(world: &World, sentinel: usize, other: usize, period: Duration) -> Du
         _ if world.setting.planted == Planted::LyingSentinel => false,
         Kind::Crash => other == last.old,
         Kind::CutOff => is_cut_off(sentinel) != is_cut_off(other),
-        Kind::Forced | Kind::Coordinated => false,
+        Kind::Forced | Kind::Coordinated | Kind::Freeze => false,
     };
     let until = now().min(if is_lost { last.begins } else { NEVER });
     let phase = ms(other as u64 * 700);

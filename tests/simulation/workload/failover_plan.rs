@@ -63,6 +63,9 @@ pub(crate) enum Kind {
     Crash,
     /// The old primary is cut off for ever, with the first sentinel and some clients.
     CutOff,
+    /// The old primary hangs, and resumes after the endpoint has moved. Nobody demotes it, and it
+    /// does not hear that the promoted replica has left.
+    Freeze,
 }
 
 #[derive(Clone, Debug)]
@@ -83,6 +86,8 @@ pub(crate) struct Failover {
     /// When the old primary has no replica any more, and when the new one has its first.
     pub(crate) abandoned: Duration,
     pub(crate) followed: Duration,
+    /// When a frozen primary resumes.
+    pub(crate) thawed: Duration,
     pub(crate) demoted: Duration,
     /// Sentinel closes the connections of a server that it demotes; `REPLICAOF` and `FAILOVER`
     /// don't.
@@ -125,8 +130,9 @@ pub(crate) enum ClientFaultKind {
 
 impl Plan {
     pub(crate) fn of(seed: u64, dice: &mut Rng, planted: Planted) -> Self {
-        let (route, kind) = match seed % 16 {
-            15 => (Some(Route::Sentinel), Kind::Coordinated),
+        let (route, kind) = match seed % 32 {
+            14 | 20 => (Some(Route::Endpoint), Kind::Freeze),
+            15 | 31 => (Some(Route::Sentinel), Kind::Coordinated),
             _ => SCENARIOS[seed as usize % SCENARIOS.len()],
         };
         let route = route.unwrap_or(*dice.pick(&[Route::Sentinel, Route::Endpoint]));
@@ -220,6 +226,7 @@ impl Plan {
         let last = self.last();
         // Behind an endpoint, a client stays with the old primary until that refuses it.
         let left = match self.route {
+            Route::Endpoint if last.kind == Kind::Freeze => last.promoted + self.overlap(),
             Route::Endpoint if self.shows_abandonment() && !last.is_balanced => {
                 last.abandoned.min(last.demoted)
             }
@@ -303,6 +310,7 @@ impl Failover {
             Kind::Coordinated => begins + ms(1) + dice.up_to(ms(300)),
             // `down-after-milliseconds`, or less if an operator forces it.
             Kind::Crash | Kind::CutOff => begins + dice.up_to(ms(5000)),
+            Kind::Freeze => begins + dice.up_to(ms(12_000)),
         };
         // The leader sees the promotion in its next `INFO`. Then it moves the other replica, and
         // says hello.
@@ -325,6 +333,7 @@ impl Failover {
             is_balanced: false,
             abandoned: NEVER,
             followed: led + first_sync,
+            thawed: NEVER,
             demoted: NEVER,
             disconnects: route == Route::Sentinel || dice.chance(60),
             resynced: NEVER,
@@ -343,6 +352,7 @@ impl Failover {
                 failover.disconnects = route == Route::Sentinel;
             }
             Kind::Crash => {}
+            Kind::Freeze => failover.thawed = failover.routed + ms(1) + dice.up_to(ms(12_000)),
             Kind::CutOff => {
                 named[0] = NEVER;
                 failover.named = named;

@@ -1,5 +1,6 @@
 //! Detects that a fixed address (a DNS name or a proxy) has moved to another server while the old
-//! server stays up. The signs are that the server refuses writes, or has lost a replica in a hang.
+//! server stays up. The signs are that the server refuses writes, or has lost a replica
+//! (`replicas.rs`).
 //!
 //! Only a new connection shows where the address leads now. The open connection is kept until a new
 //! one reaches another server, because reconnecting interrupts commands, and costs a quarantine if
@@ -7,18 +8,15 @@
 
 use std::future::{pending, ready};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use futures::StreamExt;
 use futures::future::join;
 use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
-use crate::core::Term;
 use crate::master::Diagnosis;
 use crate::master::redis::link::Link;
 use crate::master::redis::route::{Dial, Dialled, Priority};
-use crate::master::redis::server_info::Info;
 use crate::master::redis::session::Session;
 use crate::master::redis::wire::{faults, probe};
 use crate::runtime::log::{log, text};
@@ -60,41 +58,6 @@ pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled 
     }
 }
 
-/// Requests a check after a slow handshake, during which the address may have moved. `previous` has
-/// the term and the number of replicas that the link's last connection saw, if there was one.
-pub(super) fn check_after_handshake(
-    link: &Link,
-    session: &Session,
-    dial: &Dial,
-    previous: Option<(Term, u64)>,
-) {
-    let status = &session.status;
-    // A primary that has just taken over has fewer replicas too, but must be spared more dials.
-    let term = session.server_term();
-    let has_taken_over = term.is_in_overlap(link.master_info.eligibility.clock.now())
-        || term.is_continued() && previous.is_some_and(|(before, _)| !before.is_same(term));
-    if dial.began.elapsed() >= link.timeouts.connect
-        && status.overlaps.is_some()
-        && !has_taken_over
-        && previous.is_none_or(|(_, before)| status.replicas.load(Relaxed) < before)
-    {
-        status.address_checks.request();
-    }
-}
-
-/// Requests a check if the server has lost a replica during a hang, because that replica may have
-/// been promoted. The old primary shows no other sign of that, and `INFO` is cheaper than a dial.
-pub(super) async fn check_after_hang(link: &Link, session: &Session) {
-    if link.discovery.is_none()
-        && session.status.overlaps.is_some()
-        && let Ok(info) = link.await_reply(Info::ask(&session.connection)).await
-        && let replicas = info.setup().replicas
-        && replicas < session.status.replicas.swap(replicas, Relaxed)
-    {
-        session.status.address_checks.request();
-    }
-}
-
 /// Completes the dial. Returns the new connection, or `None` if it leads to the session's server.
 async fn reach_another_server(
     link: &Link,
@@ -113,7 +76,12 @@ async fn reach_another_server(
         Ok(session.connection.ask(write()).await.is_err())
     };
     match trial.dial.step(is_another).await {
-        Ok(is_another) => Ok(is_another.then_some(trial)),
+        Ok(true) => Ok(Some(trial)),
+        Ok(false) => {
+            link.master_info
+                .record_at_address(&session.status, trial.dial.began);
+            Ok(None)
+        }
         Err(error) => Err(faults::connect_fault(&error)),
     }
 }

@@ -12,6 +12,7 @@ mod handshake;
 mod liveness;
 mod parked;
 mod probe;
+mod replicas;
 mod sender;
 mod silence;
 pub(super) mod supervisor;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use ::redis::RedisResult;
 use tokio::time::Instant;
 
+use super::Link;
 use super::liveness::{Event, Liveness, State, Step};
-use super::{Link, address};
 use crate::master::Diagnosis;
 use crate::master::redis::route::{Dialled, Priority};
 use crate::master::redis::session::{Cause, Session, ping};
@@ -42,7 +42,7 @@ pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
         // Notifications may have been missed.
         link.owner.listener.on_all_changed();
         if since.elapsed() >= REDIAL_SILENT_AFTER {
-            address::check_after_hang(link, session).await;
+            session.status.hang_ended.notify_one();
         }
     }
 }

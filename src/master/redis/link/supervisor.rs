@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ::redis::PushKind;
@@ -14,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::liveness::State;
 use super::switchover::{self, OldPrimary};
-use super::{address, handshake, sender, silence, upkeep};
+use super::{address, handshake, replicas, sender, silence, upkeep};
 use crate::format::token::{ClientName, Token};
 use crate::master::redis::link::Link;
 use crate::master::redis::route::{Dialled, Pushes};
@@ -80,13 +79,13 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
             never = report_outage(link, &mut log) => never,
         };
         log!(DEBUG, master = text(link.route.address()), "connected");
-        address::check_after_handshake(link, &session, &dialled.dial, previous);
+        replicas::check_after_handshake(link, &session, &dialled.dial, previous);
         let session = Arc::new(session);
         let cause;
         (cause, trial) =
             serve_connection(link, &session, dialled, &mut old_primary, &mut log).await;
         session.end(cause);
-        previous = Some((session.server_term(), session.status.replicas.load(Relaxed)));
+        previous = Some((session.server_term(), session.status.replicas.borrow().most));
         log!(
             DEBUG,
             master = text(link.route.address()),

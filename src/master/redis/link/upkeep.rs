@@ -5,7 +5,7 @@ use std::future::pending;
 use tokio::time::{Instant, sleep};
 
 use super::liveness::Liveness;
-use super::{address, handshake};
+use super::{handshake, replicas};
 use crate::core::LimitedPause;
 use crate::master::Topic;
 use crate::master::redis::link::Link;
@@ -34,6 +34,7 @@ pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> Cause {
         cause = end_limited_pause(link, session) => cause,
         cause = watch_silent_node(link, session) => cause,
         cause = renew_login(link, session, login) => cause,
+        never = replicas::watch(link, session) => never,
     }
 }
 
@@ -81,7 +82,7 @@ async fn check_server(link: &Link, session: &Session) -> Cause {
 
 /// Waits until a silent connection replies, so that no periodic check is written between an
 /// unanswered request and its release (see `silence.rs`).
-async fn until_responsive(link: &Link) {
+pub(super) async fn until_responsive(link: &Link) {
     link.wait_until(|liveness| !liveness.has_stopped_replying())
         .await;
 }
@@ -112,6 +113,7 @@ async fn watch_for_failover(link: &Link, session: &Session) -> Cause {
     // A new primary refuses writes, including its stamp, until its first replica has synced.
     let mut awaits_replica = session.status.lacks_stamp;
     loop {
+        let began = link.master_info.eligibility.clock.now();
         sleep(CONFIRM_INTERVAL).await;
         let now = link.master_info.eligibility.clock.now();
         if session.is_confirmation_stale(now) {
@@ -134,9 +136,10 @@ async fn watch_for_failover(link: &Link, session: &Session) -> Cause {
                 Ok(false) => {}
             }
             session.confirm(now);
-            let took = link.master_info.eligibility.clock.now().since(now);
-            if took >= REDIAL_SILENT_AFTER + link.reply_timeout() {
-                address::check_after_hang(link, session).await;
+            // A pause of this process can hide a failover too, so the sleep counts.
+            let took = link.master_info.eligibility.clock.now().since(began);
+            if took >= CONFIRM_INTERVAL + REDIAL_SILENT_AFTER + link.reply_timeout() {
+                session.status.hang_ended.notify_one();
             }
             continue;
         };

@@ -1,6 +1,14 @@
-//! Asks connections to check whether the master's address has moved (`link/address.rs`).
+//! What connections record in order to check whether the master's address has moved
+//! (`link/address.rs` and `link/replicas.rs`).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Info, MasterInfo, ServerStatus};
+use crate::runtime::mutex::lock;
+use crate::settings::timing::REPLICA_SILENT_AFTER;
 
 /// Counts the requests to check a master's address.
 #[derive(Default)]
@@ -13,5 +21,42 @@ impl AddressChecks {
 
     pub(crate) fn requested(&self) -> u64 {
         self.0.load(Relaxed)
+    }
+}
+
+/// How many replicas a primary has, according to its latest `INFO`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Replicas {
+    /// This includes a replica that is cut off, until `repl-timeout` has passed.
+    pub(crate) listed: u64,
+    /// Those that have acknowledged lately. If the server shows no lag, all listed ones count.
+    pub(crate) live: u64,
+    /// The most that this connection has seen listed.
+    pub(crate) most: u64,
+}
+
+impl Replicas {
+    /// `took` is how long the reply took. A server that is late reads acknowledgements late too.
+    pub(super) fn updated(self, info: &Info, took: Duration) -> Self {
+        let limit = (REPLICA_SILENT_AFTER + took).as_secs();
+        let silent = info.replica_lags.iter().filter(|lag| **lag >= limit);
+        Self {
+            listed: info.replicas,
+            live: info.replicas.saturating_sub(silent.count() as u64),
+            most: self.most.max(info.replicas),
+        }
+    }
+}
+
+impl MasterInfo {
+    /// Records that a dial which began at `dialled` has reached this server.
+    pub(crate) fn record_at_address(&self, server: &ServerStatus, dialled: Instant) {
+        *lock(&self.found_at_address) = server.generation.clone().zip(Some(dialled));
+    }
+
+    /// Whether a check that began at `since` or later has reached this server.
+    pub(crate) fn was_at_address(&self, server: &ServerStatus, since: Instant) -> bool {
+        let found = lock(&self.found_at_address).clone();
+        found.is_some_and(|(found, dialled)| Some(found) == server.generation && dialled >= since)
     }
 }

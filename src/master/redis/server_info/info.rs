@@ -81,6 +81,8 @@ pub(crate) struct Info {
     /// `maxmemory` is 0, so the eviction policy has no effect.
     pub(super) has_no_memory_limit: bool,
     pub(super) replicas: u64,
+    /// The seconds since each replica's last acknowledgement. Empty if the server does not show them.
+    pub(super) replica_lags: Vec<u64>,
     /// `min-replicas-to-write` is set.
     pub(super) needs_replicas: bool,
 }
@@ -232,6 +234,7 @@ impl Info {
         };
         let mode = fields.get("redis_mode").or(fields.get("server_mode"));
         let is_garnet = fields.contains_key("garnet_version");
+        let is_kvrocks = fields.contains_key("kvrocks_version");
         let valkey_major = fields
             .get("valkey_version")
             .and_then(|version| version.split('.').next()?.parse::<u32>().ok());
@@ -239,6 +242,9 @@ impl Info {
         let uptime = number("uptime_in_seconds")
             .map(Duration::from_secs)
             .filter(|uptime| *uptime < LONGEST_UPTIME && fields.contains_key("master_replid"));
+        // Dragonfly, Kvrocks and Garnet show a lag too, but theirs is an amount of data.
+        let has_lag_in_seconds =
+            !is_garnet && !is_kvrocks && !fields.contains_key("dragonfly_version");
         Self {
             run_id: id("run_id").map(|id| (*id).into()),
             replid: id("master_replid").map(|id| (*id).into()),
@@ -256,7 +262,7 @@ impl Info {
             has_coordinated_failover: valkey_major >= Some(9),
             unlinks_by_default: valkey_major >= Some(8),
             is_garnet,
-            ignores_other_types: is_garnet || fields.contains_key("kvrocks_version"),
+            ignores_other_types: is_garnet || is_kvrocks,
             is_sentinel: mode == Some(&"sentinel"),
             is_cluster_node: mode == Some(&"cluster"),
             has_no_repl_backlog: fields.get("repl_backlog_active") == Some(&"0"),
@@ -272,6 +278,12 @@ impl Info {
             never_evicts: policy == Some(&"noeviction"),
             has_no_memory_limit: number("maxmemory") == Some(0),
             replicas: number("connected_slaves").unwrap_or_default(),
+            replica_lags: fields
+                .iter()
+                .filter(|(name, _)| has_lag_in_seconds && name.starts_with("slave"))
+                .flat_map(|(_, replica)| replica.split(','))
+                .filter_map(|field| field.strip_prefix("lag=")?.parse().ok())
+                .collect(),
             needs_replicas: fields.contains_key("min_slaves_good_slaves"),
             eviction_policy: policy
                 .filter(|policy| {
@@ -292,6 +304,23 @@ mod tests {
 
     const INFO: &str = "# Server\r\nredis_version:7.0.15\r\nrun_id:b1\r\n\
         uptime_in_seconds:70\r\nuptime_in_days:0\r\n\r\n# Memory\r\nmaxmemory_policy:";
+
+    #[test]
+    fn a_lag_is_read_only_if_it_is_in_seconds() {
+        for (text, expected) in [
+            (
+                "slave0:ip=::1,port=1,state=online,offset=9,lag=44",
+                &[44][..],
+            ),
+            ("slave0:ip=a,port=1,offset=9,lag=1,type=replica", &[1]),
+            ("slave0:ip=a,port=1,state=online", &[]),
+            ("kvrocks_version:2\r\nslave0:ip=a,lag=44", &[]),
+            ("dragonfly_version:1\r\nslave0:ip=a,lag=44", &[]),
+            ("garnet_version:1\r\nslave0:ip=a,lag=44", &[]),
+        ] {
+            assert_eq!(Info::parse(text).replica_lags, expected, "{text}");
+        }
+    }
 
     #[test]
     fn info_is_read_as_far_as_it_goes() {

@@ -13,12 +13,14 @@ mod unrelated;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, cmd, from_redis_value};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use self::address_checks::AddressChecks;
+pub(crate) use self::address_checks::Replicas;
 pub(crate) use self::info::Info;
 use self::log::MasterLog;
 use self::pause::StoredPause;
@@ -41,6 +43,8 @@ pub(crate) struct MasterInfo {
     pub(crate) log: MasterLog,
     /// Shared by all connections, because the one that extends locks may never see a refused write.
     pub(crate) address_checks: AddressChecks,
+    /// The generation that the last check found at the address, and when that check began.
+    found_at_address: Inherited<Option<(Arc<str>, Instant)>>,
     master_index: usize,
     route: Route,
     history: Inherited<History>,
@@ -60,8 +64,9 @@ pub(crate) struct ServerStatus {
     pub(crate) replication: Replication,
     /// How long a replaced primary may keep granting locks. `None` if the master can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
-    /// The highest number of replicas seen since the server was last checked after a hang.
-    pub(crate) replicas: AtomicU64,
+    pub(crate) replicas: watch::Sender<Replicas>,
+    /// Notified when the server answers again after a hang.
+    pub(crate) hang_ended: Notify,
     /// The requests for an address check that concern only this connection.
     pub(crate) address_checks: AddressChecks,
     pub(crate) is_cluster_node: bool,
@@ -83,6 +88,7 @@ impl MasterInfo {
         let master_info = Self {
             log: MasterLog::new(route.address().clone(), &eligibility),
             address_checks: AddressChecks::default(),
+            found_at_address: Inherited::default(),
             eligibility,
             master_index,
             route,
@@ -179,7 +185,12 @@ impl MasterInfo {
         let asked = self.eligibility.clock.now();
         let info = Info::ask(connection).await?;
         self.record_time(&info.replication(), info.time, Some(asked));
-        status.replicas.fetch_max(info.replicas, Relaxed);
+        if info.generation() == status.generation {
+            let took = self.eligibility.clock.now().since(asked);
+            status
+                .replicas
+                .send_modify(|replicas| *replicas = replicas.updated(&info, took));
+        }
         if let Some((since, name)) = status.expected_stamp.zip(info.stamp_name())
             && stamp::find(connection, &self.eligibility.key_prefix, &name).await? != Some(since)
         {
@@ -301,7 +312,8 @@ impl MasterInfo {
             server_term,
             replication: info.replication(),
             overlaps,
-            replicas: info.replicas.into(),
+            replicas: watch::Sender::new(Replicas::default().updated(&info, Duration::ZERO)),
+            hang_ended: Notify::new(),
             address_checks: AddressChecks::default(),
             is_cluster_node: info.is_cluster_node,
             ignores_other_types: info.ignores_other_types,

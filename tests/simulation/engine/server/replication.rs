@@ -1,10 +1,15 @@
 //! A server's role, and the writes that it refuses because of that.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::Server;
 use super::resp::Reply;
 use super::store::Entry;
+use crate::engine::clock::now;
+
+/// For how long a primary lists a replica from which it hears nothing.
+const REPL_TIMEOUT: Duration = Duration::from_secs(60);
 
 const WRITES: [&str; 8] = [
     "SET",
@@ -28,6 +33,10 @@ pub(crate) struct Replication {
     pub(crate) is_writable: bool,
     /// Those that are in sync with it.
     pub(crate) replicas: u32,
+    /// When it last heard from each replica that has left without closing its connection.
+    pub(crate) silent_replicas: Vec<Duration>,
+    /// `INFO` has only the number of replicas, and no line for each.
+    pub(crate) hides_lag: bool,
     /// A planted fault: it says that it is read-only.
     pub(crate) hides_writable: bool,
     /// A planted fault: `INFO` shows a time that is this many milliseconds behind its clock.
@@ -42,9 +51,24 @@ impl Replication {
             is_replica: false,
             is_writable: false,
             replicas: 0,
+            silent_replicas: Vec::new(),
+            hides_lag: false,
             hides_writable: false,
             hidden_lead: 0,
         }
+    }
+
+    /// The `lag` of each listed replica. That is a difference of whole seconds, and a healthy
+    /// replica acknowledges once a second.
+    fn lags(&self) -> Vec<u64> {
+        let healthy = (0..self.replicas).map(|_| u64::from(now().subsec_millis() < 500));
+        let listed = self
+            .silent_replicas
+            .iter()
+            .filter(|heard| now() < **heard + REPL_TIMEOUT);
+        healthy
+            .chain(listed.map(|heard| now().as_secs() - heard.as_secs()))
+            .collect()
     }
 }
 
@@ -102,11 +126,16 @@ impl Server {
             Some((id, offset)) => (&**id, *offset as i64),
             None => ("0000", -1),
         };
+        let lags = state.lags();
+        let listed = lags.len();
         let mut info = format!(
-            "role:{role}\r\nconnected_slaves:{replicas}\r\nmaster_replid:{id}\r\n\
+            "role:{role}\r\nconnected_slaves:{listed}\r\nmaster_replid:{id}\r\n\
              master_replid2:{previous_id}\r\nsecond_repl_offset:{offset}\r\nrepl_backlog_active:{}\r\n",
             u8::from(self.options.followed),
         );
+        for (number, lag) in lags.iter().enumerate().filter(|_| !state.hides_lag) {
+            info += &format!("slave{number}:ip=replica,port=6379,state=online,lag={lag}\r\n");
+        }
         if state.is_replica {
             let is_read_only = !state.is_writable || state.hides_writable;
             info += &format!("slave_read_only:{}\r\n", u8::from(is_read_only));

@@ -1,7 +1,14 @@
 //! A client leaves a primary that was replaced while it was frozen (S13).
 
-use crate::engine::harness::{BEGIN, Simulation, group, stall};
-use crate::workload::failover_plan::Route;
+use std::future::pending;
+
+use redquorum::Redlock;
+use tokio::time::sleep;
+
+use super::run_first;
+use crate::engine::clock::ms;
+use crate::engine::harness::{BEGIN, Simulation, dials, group, stall};
+use crate::workload::failover_plan::{Kind, Route};
 
 /// Promotes a replica of the frozen primary, and moves the address to it.
 fn replace_primary(sim: &Simulation) {
@@ -63,4 +70,136 @@ fn s13_a_check_of_the_address_is_repeated_until_it_is_answered() {
     sim.run_until(10_000);
     sim.world.network().refuse_callers(false);
     assert!(has_followed(&mut sim, 5_500));
+}
+
+/// Client 0 holds a lock, client 1 keeps requesting one, and client 2 is idle.
+fn with_three_clients(replicas: u32) -> Simulation {
+    let mut sim = group(Route::Endpoint);
+    sim.world.masters[0].set_replicas(replicas);
+    sim.start(0, async |redlock| {
+        redlock.lock("held").hold(|_| pending::<()>()).await
+    });
+    sim.start(1, keep_requesting);
+    sim.start(2, async |_| ());
+    sim
+}
+
+async fn keep_requesting(redlock: &Redlock) {
+    loop {
+        drop(redlock.lock("asked").try_once().await);
+        sleep(ms(500)).await;
+    }
+}
+
+/// Replaces the primary, which notices nothing.
+fn move_address(sim: &Simulation) {
+    let world = &sim.world;
+    world.masters[1].promote(world, &world.masters[0], BEGIN);
+    (0..3).for_each(|client| world.network().set_endpoint(client, &[1]));
+}
+
+/// Whether the old primary has no connection at the end of the overlap.
+fn have_all_left(sim: &mut Simulation, promoted: u64) -> bool {
+    sim.run_until(promoted + 15_000);
+    sim.world.masters[0].connections().is_empty()
+}
+
+/// The primary reads the replica's last acknowledgement when it resumes, so it first shows no lag.
+#[test]
+fn s13_a_replaced_primary_that_still_lists_its_replica_is_left_within_the_overlap() {
+    for replicas in [1, 2] {
+        for promoted in [100, 2_000, 5_000, 12_000] {
+            for thawed in [100, 2_000, 7_000, 9_500].map(|after| promoted + after) {
+                let mut sim = with_three_clients(replicas);
+                stall(&mut sim, 0, promoted);
+                move_address(&sim);
+                stall(&mut sim, promoted, thawed);
+                sim.world.masters[0].lose_touch_with_replica();
+                let have_left = have_all_left(&mut sim, promoted);
+                assert!(have_left, "{replicas}, {promoted}, {thawed}");
+            }
+        }
+    }
+}
+
+/// The check that follows the loss of the replica comes too early to find the new primary.
+#[test]
+fn s13_a_primary_that_had_lost_its_replica_before_it_froze_is_left_within_the_overlap() {
+    // By the last of these times, the primary no longer lists the replica.
+    for frozen in [3_000, 15_000, 70_000] {
+        let mut sim = with_three_clients(1);
+        sim.run_until(0);
+        sim.world.masters[0].lose_touch_with_replica();
+        stall(&mut sim, frozen, frozen + 5_000);
+        move_address(&sim);
+        stall(&mut sim, frozen + 5_000, frozen + 5_500);
+        assert!(have_all_left(&mut sim, frozen + 5_000), "{frozen}");
+    }
+}
+
+#[test]
+fn s13_a_primary_that_is_replaced_in_its_second_freeze_is_left_within_the_overlap() {
+    for is_cut_off_early in [false, true] {
+        for frozen in [4_000, 9_000, 25_000] {
+            let mut sim = with_three_clients(1);
+            stall(&mut sim, 0, 3_000);
+            if is_cut_off_early {
+                sim.world.masters[0].lose_touch_with_replica();
+            }
+            stall(&mut sim, frozen, frozen + 5_000);
+            move_address(&sim);
+            stall(&mut sim, frozen + 5_000, frozen + 5_500);
+            if !is_cut_off_early {
+                sim.world.masters[0].lose_touch_with_replica();
+            }
+            let have_left = have_all_left(&mut sim, frozen + 5_000);
+            assert!(have_left, "{is_cut_off_early}, {frozen}");
+        }
+    }
+}
+
+#[test]
+fn s13_a_primary_that_was_cut_off_during_a_reconnect_is_left_within_the_overlap() {
+    let mut sim = with_three_clients(1);
+    sim.run_until(2_000);
+    sim.world.reset_connections(0);
+    stall(&mut sim, 2_000, 4_000);
+    move_address(&sim);
+    stall(&mut sim, 4_000, 5_000);
+    sim.world.masters[0].lose_touch_with_replica();
+    assert!(have_all_left(&mut sim, 4_000));
+}
+
+#[test]
+fn s13_a_primary_that_is_replaced_without_a_freeze_is_left_within_the_overlap() {
+    for hides_lag in [false, true] {
+        for promoted in (0..5_000).step_by(700) {
+            let mut sim = with_three_clients(2);
+            sim.world.masters[0].server().replication.hides_lag = hides_lag;
+            sim.run_until(promoted);
+            move_address(&sim);
+            match hides_lag {
+                true => sim.world.masters[0].set_replicas(1),
+                false => sim.world.masters[0].lose_touch_with_replica(),
+            }
+            assert!(have_all_left(&mut sim, promoted), "{hides_lag}, {promoted}");
+        }
+    }
+}
+
+#[test]
+fn p5_a_lost_replica_costs_one_dial_for_each_connection_at_most() {
+    let mut sim = with_three_clients(2);
+    sim.run_until(0);
+    dials(&sim);
+    sim.run_until(20_000);
+    assert_eq!(dials(&sim), 0);
+    sim.world.masters[0].lose_touch_with_replica();
+    sim.run_until(100_000);
+    assert!((3..=6).contains(&dials(&sim)));
+}
+
+#[test]
+fn s13_the_first_seeds_with_a_frozen_primary_are_sound() {
+    run_first(8, |plan| plan.last().kind == Kind::Freeze);
 }

@@ -31,9 +31,13 @@ enum Fault {
     Failover(Route, failover_plan::Kind),
     /// All clients start at once.
     Start,
+    /// A primary at a fixed address no longer hears from a replica.
+    LostReplica,
+    /// The same, and the primary stops for 2 s.
+    StallAndLostReplica,
 }
 
-const FAULTS: [Fault; 7] = [
+const FAULTS: [Fault; 9] = [
     Fault::Stall,
     Fault::Reset,
     Fault::Restart,
@@ -41,6 +45,8 @@ const FAULTS: [Fault; 7] = [
     Fault::Failover(Route::Sentinel, failover_plan::Kind::Coordinated),
     Fault::Failover(Route::Endpoint, failover_plan::Kind::Coordinated),
     Fault::Start,
+    Fault::LostReplica,
+    Fault::StallAndLostReplica,
 ];
 
 /// Each client has two connections to each master.
@@ -76,6 +82,10 @@ fn recover(mut setting: Setting, holders: usize, handshake: Duration, fault: Fau
         quarantine = plan.overlap() + DEFAULT_TTL;
         fault_ends = found;
         setting = with_nodes(plan, setting);
+    } else if matches!(fault, Fault::LostReplica | Fault::StallAndLostReplica) {
+        let never = ms(3_600_000);
+        let (plan, _) = Plan::of_fleet(Route::Endpoint, failover_plan::Kind::Crash, clients, never);
+        setting = with_nodes(plan, setting);
     }
     let sentinels = setting.group.as_ref().map_or(0, |plan| plan.nodes() - 3);
     let connections = clients * (2 * masters + sentinels);
@@ -96,6 +106,15 @@ fn recover(mut setting: Setting, holders: usize, handshake: Duration, fault: Fau
         }
         Fault::Failover(..) => fleet.run_for(fault_ends - now()),
         Fault::Start => {}
+        Fault::LostReplica => {
+            world.masters[0].lose_touch_with_replica();
+            // All clients notice it within this time.
+            fleet.run_for(ms(7_000));
+        }
+        Fault::StallAndLostReplica => {
+            world.masters[0].lose_touch_with_replica();
+            fleet.stall(ms(2_000));
+        }
     }
     let handshakes = handshake * 2 * clients as u32;
     print!("{clients} clients, {masters} masters, {handshake:?} for a handshake, {fault:?}: ");
@@ -152,6 +171,14 @@ fn p5_a_fleet_keeps_its_locks_if_all_hold_one_on_five_masters_and_behind_sentine
     let never = ms(3_600_000);
     let (plan, _) = Plan::of_fleet(Route::Sentinel, failover_plan::Kind::Crash, 200, never);
     assert_keeps_its_locks(with_nodes(plan, setting(200, 1)), HOLDERS);
+}
+
+#[test]
+fn p5_a_fleet_stays_well_if_its_primary_loses_a_replica() {
+    let recovery = recover(setting(100, 1), HOLDERS, ms(20), Fault::LostReplica);
+    assert_eq!(recovery.took, Duration::ZERO);
+    assert!(recovery.dials_per_connection <= 1.0);
+    assert_eq!(recovery.losses, [""; 0]);
 }
 
 #[test]
