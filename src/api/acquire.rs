@@ -84,9 +84,12 @@ impl<K: Kind> Request<K> {
     ///
     /// The request still uses its [`wait`](Self::wait), 15 s by default, to outlast a stall, a
     /// restart or a failover of the masters. If several clients ask for a free lock meanwhile, one
-    /// of them gets it. A restarted server grants no locks for another 11 s, so set a longer wait if
-    /// yours can be down for over 4 s. With a wait of zero, also from the builder, the option has no
-    /// effect.
+    /// of them gets it. With a wait of zero, also from the builder, the option has no effect.
+    ///
+    /// With the default TTL, a restarted server grants no locks for another 11 s. If the server is
+    /// back within the default wait, that wait grows to outlast this quarantine, to twice its length
+    /// at most. It does not grow for a quarantine that is longer than the wait itself, as with a TTL
+    /// of 15 s or more. A wait that you have set never grows, so allow for the quarantine in it.
     ///
     /// ```no_run
     /// # async fn send_reminders() {}

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 use super::progress::WaitProgress;
-use crate::core::{Vote, fnv1a};
+use crate::coordinator::Masters;
+use crate::core::{MasterSet, Vote, fnv1a};
 use crate::error::LockError;
 use crate::master::Fault;
 use crate::master::read::{Content, Query};
@@ -42,15 +43,22 @@ pub(super) enum Doubt {
 pub(super) struct Leftovers {
     keys: BTreeSet<Arc<[u8]>>,
     token_hashes: VecDeque<u64>,
+    /// How many of the tokens belong to the latest try.
+    sent_in_try: usize,
     pub(super) doubt: Doubt,
 }
 
 impl Leftovers {
+    pub(super) fn begin_try(&mut self) {
+        self.sent_in_try = 0;
+    }
+
     pub(super) fn record_sent(&mut self, claim: &Claim) {
         if self.token_hashes.len() == REMEMBERED_TOKENS {
             self.token_hashes.pop_front();
         }
         self.token_hashes.push_back(hash(claim.token().as_str()));
+        self.sent_in_try += 1;
         self.keys.insert(claim.key.clone());
     }
 
@@ -104,21 +112,22 @@ pub(super) async fn review(refused: LockError, progress: &WaitProgress) -> Next 
 async fn find_own_tokens(progress: &WaitProgress) -> Vec<(usize, Fault)> {
     let masters = &progress.masters();
     let keys = progress.with_leftovers(|leftovers| Vec::from_iter(leftovers.keys.clone()));
-    let query = Query {
-        keys: &keys,
-        all_members: true,
-        voting_on: None,
-        timeout: progress.round_timeout(masters, masters.settings.ttl),
-    };
-    let mut reading = Reading::new(masters, masters.every(), query);
-    let _ = timeout(query.timeout, reading.decide(|_| false)).await;
-    let own = progress.with_leftovers(|sent| BTreeSet::from_iter(sent.token_hashes.clone()));
-    let is_clean = |content: &Content| {
-        let mut shares = content.shares().iter();
-        !shares.any(|share| own.contains(&hash(&share.token)))
-    };
+    let after = progress.round_timeout(masters, masters.settings.ttl);
+    let (own, of_earlier_tries) = progress.with_leftovers(|sent| {
+        let newest_first = || sent.token_hashes.iter().rev().copied();
+        let earlier = newest_first().skip(sent.sent_in_try);
+        (newest_first().collect(), earlier.collect())
+    });
+    let mut reading = read(masters, &keys, progress).await;
+    // A read does not queue behind lock commands, so it may have overtaken the releases of the latest
+    // try. Those have been sent by now, so a second read shows what has really stayed.
+    if !masters_with(&own, &reading).is_empty()
+        && masters_with(&of_earlier_tries, &reading).is_empty()
+    {
+        reading = read(masters, &keys, progress).await;
+    }
     let answered = reading.masters_with_only(|_| true);
-    let with_token = answered.without(reading.masters_with_only(is_clean));
+    let with_token = masters_with(&own, &reading);
     let mut faults = Vec::from_iter(with_token.iter().map(|master| (master, Fault::Leftover)));
     // An ACL may forbid reads for good. The refusal then has to stand without them.
     let forbidden = reading.faults.iter();
@@ -129,12 +138,37 @@ async fn find_own_tokens(progress: &WaitProgress) -> Vec<(usize, Fault)> {
         .is_met_by(answered.len() + forbidden)
     {
         for master in masters.every().without(answered).iter() {
-            let after = query.timeout;
             let known = masters.all[master].outage();
             faults.push((master, known.unwrap_or(Fault::TimedOut { after })));
         }
     }
     faults
+}
+
+async fn read<'a>(
+    masters: &'a Masters,
+    keys: &'a [Arc<[u8]>],
+    progress: &WaitProgress,
+) -> Reading<'a> {
+    let query = Query {
+        keys,
+        all_members: true,
+        voting_on: None,
+        timeout: progress.round_timeout(masters, masters.settings.ttl),
+    };
+    let mut reading = Reading::new(masters, masters.every(), query);
+    let _ = timeout(query.timeout, reading.decide(|_| false)).await;
+    reading
+}
+
+/// The masters that have shown one of these tokens.
+fn masters_with(token_hashes: &BTreeSet<u64>, reading: &Reading<'_>) -> MasterSet {
+    let is_clean = |content: &Content| {
+        let mut shares = content.shares().iter();
+        !shares.any(|share| token_hashes.contains(&hash(&share.token)))
+    };
+    let answered = reading.masters_with_only(|_| true);
+    answered.without(reading.masters_with_only(is_clean))
 }
 
 fn into_no_quorum(refused: LockError, faults: Vec<(usize, Fault)>) -> LockError {

@@ -209,8 +209,8 @@ impl WaitProgress {
 
     /// Lengthens the default wait if there is no quorum because masters are in *quarantine*: they
     /// may not vote for a while after a restart or failover. The wait then ends
-    /// [`WAIT_AFTER_QUARANTINE`] after the quarantine, but is doubled at most. This applies only
-    /// where masters can fail over.
+    /// [`WAIT_AFTER_QUARANTINE`] after the quarantine, but is doubled at most. This applies where
+    /// masters can fail over, and to a `fail_if_busy` request, whose wait serves only for outages.
     ///
     /// Of the tasks that wait for a lock, normally only the first makes attempts, and so learns of
     /// a quarantine. That task stores the quarantine's end in the coordinator, where the other
@@ -219,7 +219,7 @@ impl WaitProgress {
         let overlap = &self.coordinator.settings.longest_overlap;
         // The overlap is the time in which an old primary may still grant locks after a failover.
         // So an overlap of zero means that no master can fail over.
-        if overlap.get().is_zero() {
+        if overlap.get().is_zero() && !self.limits.fails_if_busy {
             return;
         }
         let default = overlap.default_wait();

@@ -2,7 +2,7 @@
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::leftovers::{self, Doubt, Next};
+use super::leftovers::{self, Doubt, Leftovers, Next};
 use super::progress::WaitProgress;
 use crate::error::LockError;
 
@@ -33,6 +33,9 @@ impl WaitProgress {
         F: Future<Output = Result<T, Failure>>,
     {
         loop {
+            if self.limits.fails_if_busy {
+                self.with_leftovers(Leftovers::begin_try);
+            }
             let result = run().await;
             let refused = match result {
                 Ok(held) => {

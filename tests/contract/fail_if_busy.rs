@@ -328,3 +328,31 @@ fn one_of_three_is_granted_after_real_servers_have_stalled() {
         });
     }
 }
+
+#[test]
+fn p4_locks_that_are_partly_held_are_busy_after_real_servers_have_stalled() {
+    for (count, flavor) in [(1, CurrentThread), (1, MultiThread), (3, MultiThread)] {
+        on_real_servers(count, flavor, async |fleet| {
+            let (redlock, other) = tokio::join!(fleet.client(), fleet.client());
+            let _lock = other.lock("b").await.unwrap();
+            let _permit = other.lock("pool").one_of(2).await.unwrap();
+            fleet.iter_mut().for_each(|server| server.stop());
+            let (all, some, ()) = tokio::join!(
+                tokio::spawn(redlock.lock_all(["a", "b"]).fail_if_busy().into_future()),
+                tokio::spawn(
+                    redlock
+                        .lock("pool")
+                        .some_of(2, 2)
+                        .fail_if_busy()
+                        .into_future()
+                ),
+                async {
+                    sleep(ms(1_500)).await;
+                    fleet.iter_mut().for_each(|server| server.cont());
+                }
+            );
+            assert_matches!(all.unwrap(), Err(LockError::Taken { .. }));
+            assert_matches!(some.unwrap(), Err(LockError::Taken { .. }));
+        });
+    }
+}

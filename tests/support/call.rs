@@ -30,6 +30,8 @@ pub struct Call {
     pub any_min_hold: Duration,
     pub max_outage: Option<Duration>,
     pub fail_if_busy: bool,
+    /// The request ignores the wait that it is given.
+    pub has_default_wait: bool,
     pub heartbeat: Option<Duration>,
     /// The period of a job, or for how long its run is remembered.
     pub span: Option<Duration>,
@@ -51,6 +53,7 @@ impl Call {
             any_min_hold: Duration::ZERO,
             max_outage: None,
             fail_if_busy: false,
+            has_default_wait: false,
             heartbeat: None,
             span: None,
             skew: None,
@@ -122,7 +125,10 @@ impl Call {
     }
 
     fn configure<K: redquorum::Kind>(&self, request: Request<K>, wait: Wait) -> Request<K> {
-        let mut request = request.wait(wait).min_hold(self.any_min_hold);
+        let mut request = request.min_hold(self.any_min_hold);
+        if !self.has_default_wait {
+            request = request.wait(wait);
+        }
         if let Some(timeout) = self.heartbeat {
             request = request.heartbeat(timeout);
         }

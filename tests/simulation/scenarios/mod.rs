@@ -6,6 +6,7 @@ mod cancellation;
 mod connect;
 mod connection;
 mod extension;
+mod fail_if_busy;
 mod failover;
 mod fencing;
 mod host_faults;
