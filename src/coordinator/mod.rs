@@ -31,6 +31,7 @@ use crate::format::token::ClientName;
 use crate::master::{ConnectionOwner, Fault, Listener, Master, Need, Opener};
 #[cfg(feature = "metrics")]
 use crate::metrics::{self, Sample, Sampled};
+use crate::runtime::active::ActiveRequests;
 use crate::runtime::activity::Activity;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
@@ -90,8 +91,6 @@ pub(crate) struct Masters {
     /// Where the tasks of this process wait for one another.
     pub(crate) local_queues: Arc<LocalQueues>,
     pub(crate) marker_waiters: MarkerWaiters,
-    /// Counts the jobs that hold their locks and are reading their markers.
-    pub(crate) marker_reads: TaskTracker,
     /// The name under which users of these connections join the masters' queues. It is also part of
     /// their tokens.
     pub(crate) name: ClientName,
@@ -100,8 +99,7 @@ pub(crate) struct Masters {
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
     pub(crate) gate: Gate,
-    /// Where new jobs wait while many others wait for a hung master.
-    pub(crate) job_gate: Gate,
+    pub(crate) active: ActiveRequests,
     /// The keys that were recently found to hold locks and not other data, with the holder's label.
     pub(crate) known_locks: RecentCache<Option<Arc<str>>>,
     /// [`Activity::users`] of the process that opened these connections. It is here because
@@ -239,12 +237,11 @@ impl Coordinator {
             watches,
             local_queues: process.local_queues.clone(),
             marker_waiters: MarkerWaiters::default(),
-            marker_reads: TaskTracker::new(),
             name,
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Gate::default(),
-            job_gate: Gate::default(),
+            active: ActiveRequests::default(),
             known_locks: RecentCache::default(),
             users: self.activity().users.clone(),
             pid: process::id(),

@@ -110,7 +110,8 @@ pub enum LockError {
     ///
     /// A new request waits while a quorum has 1 024 unanswered commands each, or 16 384 extensions
     /// are under way or overdue. A request with time to spare also waits while a quorum is a second
-    /// behind. At most 2 048 automatic extensions run at a time, and further extensions start late,
+    /// behind, and while 1 024 other requests are in their attempts, as on a runtime whose work
+    /// blocks. At most 2 048 automatic extensions run at a time, and further extensions start late,
     /// by half of their remaining lease at most.
     #[error(
         "overloaded: {waiting} requests are queued, and this one found no room within {}; request or hold fewer locks at a time",

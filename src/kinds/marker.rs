@@ -56,11 +56,9 @@ pub(crate) async fn decide(
     let masters = job.masters();
     let limit = || progress.round_timeout(masters, marker.terms.ttl().as_duration());
     let attempt = || async {
-        let counted = masters.marker_reads.token();
         let is_committed = marker
             .is_committed(masters, limit(), limit_for_all(masters))
             .await?;
-        drop(counted);
         if is_committed {
             Ok(Decision::Skip)
         } else if until_success {

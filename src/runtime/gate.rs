@@ -16,7 +16,7 @@ pub(crate) const CAPACITY: usize = 65_536;
 #[derive(Default)]
 pub(crate) struct Gate {
     /// Each waiter with the time of its arrival.
-    queue: Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>,
+    queue: Mutex<VecDeque<(Instant, oneshot::Sender<Instant>)>>,
     /// Changed only while the queue is locked.
     is_closed: AtomicBool,
 }
@@ -32,11 +32,12 @@ impl Gate {
 
     /// Queues a caller that arrived at `since`, or returns `None` if the queue is full. If the gate
     /// was open, calls `on_closed`, which must start a task that wakes the waiters and reopens it.
+    /// The receiver gets the time at which the caller is woken.
     pub(crate) fn join(
         &self,
         since: Instant,
         on_closed: impl FnOnce(),
-    ) -> Option<oneshot::Receiver<()>> {
+    ) -> Option<oneshot::Receiver<Instant>> {
         let mut queue = lock(&self.queue);
         if queue.len() >= CAPACITY {
             return None;
@@ -53,13 +54,14 @@ impl Gate {
     /// Wakes up to `room` tasks, skipping cancelled ones. Returns how many it has woken.
     pub(crate) fn wake(&self, room: usize) -> usize {
         let mut queue = lock(&self.queue);
+        let now = Instant::now();
         let mut woken = 0;
         while queue
             .front()
             .is_some_and(|(_, first)| woken < room || first.is_closed())
         {
             let (_, first) = queue.pop_front().expect("the queue is not empty");
-            woken += usize::from(first.send(()).is_ok());
+            woken += usize::from(first.send(now).is_ok());
         }
         woken
     }

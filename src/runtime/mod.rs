@@ -2,6 +2,7 @@
 //! [`scheduler`]), [`random`] numbers, threads ([`background`], [`offload`]), state that is safe
 //! across a fork ([`per_process`]), and the [`log`] with its queue ([`outbox`]).
 
+pub(crate) mod active;
 pub(crate) mod activity;
 pub(crate) mod background;
 pub(crate) mod clock;

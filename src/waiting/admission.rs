@@ -5,6 +5,10 @@
 //! Once the lag reaches the long timeout, the masters are *behind*, and the gate closes. It then
 //! lets the requests in by *waves*, in order of arrival. Each wave waits for the replies to the wave
 //! before. The first wave is one request, and the waves grow while their replies come in time.
+//!
+//! The lag does not show requests that have their grants, and wait for the CPU or for a hung minority
+//! while their leases run out. So a *crowd* of active requests closes the gate too, and the next wave
+//! also waits until half of them have ended.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +23,15 @@ use crate::master::{Fault, Master};
 use crate::round::marker::limit_for_all;
 use crate::runtime::activity::Activity;
 use crate::runtime::gate;
-use crate::settings::timing::{ADMISSION_TICK, LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::settings::timing::{ACTIVE_REQUESTS_IDLE_AFTER, ADMISSION_TICK, LONG_TIMEOUT};
 
 /// The commands of a sudden burst have no age yet. So this many unanswered commands close the gate
-/// too, and no wave is larger.
+/// too, as do this many active requests. No wave is larger.
 const LARGEST_WAVE: usize = 1_024;
 
 /// New requests also wait while this many extensions, repairs and checks of held locks are in
 /// flight or waiting to start on the library's background thread.
 const MONITOR_ROUNDS_LIMIT: usize = 16_384;
-
-/// New jobs wait while this many others hold their locks and wait for a late master.
-const MOST_STALLED_JOBS: usize = 256;
 
 /// Waits until the request may make an attempt, which is normally at once. Nothing has been sent,
 /// so dropping the future leaves nothing behind.
@@ -38,8 +39,11 @@ pub(crate) async fn enter(
     masters: &Arc<Masters>,
     progress: &WaitProgress,
 ) -> Result<(), LockError> {
-    if progress.take_admission() && (masters.gate.is_closed() || is_overloaded(masters)) {
-        Box::pin(wait_for_wave(masters, progress)).await?;
+    if progress.take_admission() {
+        if masters.gate.is_closed() || is_overloaded(masters) || is_crowded(masters, LARGEST_WAVE) {
+            Box::pin(wait_for_wave(masters, progress)).await?;
+        }
+        progress.record_active(masters.active.add());
     }
     Ok(())
 }
@@ -59,52 +63,23 @@ pub(crate) async fn enter_early(
     Ok(())
 }
 
-/// Like [`enter`] for a `once` request, which reads its marker with its lock held. That read waits
-/// for a hung minority too, and a burst of jobs would meanwhile take more locks than the process can
-/// extend. So once many jobs wait for such a master, the next jobs wait without their locks.
-pub(crate) async fn enter_as_job(
-    masters: &Arc<Masters>,
-    progress: &WaitProgress,
-) -> Result<(), LockError> {
-    loop {
-        enter(masters, progress).await?;
-        if !are_jobs_stalled(masters) || must_try(progress) {
-            return Ok(());
-        }
-        let start_waves = || drop(masters.runtime.spawn(admit_jobs(masters.clone())));
-        let Some(woken) = masters.job_gate.join(progress.began, start_waves) else {
-            return Ok(());
-        };
-        // At the end of its spare time the request must try.
-        let _ = timeout(progress.left().saturating_sub(LONG_TIMEOUT), woken).await;
-        progress.revoke_admission();
-    }
-}
-
-/// Runs while the jobs' gate is closed.
-async fn admit_jobs(masters: Arc<Masters>) {
-    while !masters.job_gate.try_open() {
-        sleep(SHORT_TIMEOUT).await;
-        let room = LARGEST_WAVE * usize::from(!are_jobs_stalled(&masters));
-        masters.job_gate.wake(room);
-    }
-}
-
-/// Whether many jobs wait for a master that is later than its distance explains. The count alone
-/// would not show that, because it includes futures that are not being polled.
-fn are_jobs_stalled(masters: &Masters) -> bool {
-    let is_awaited = |master: &Arc<dyn Master>| {
-        master.lag(Instant::now()) > SHORT_TIMEOUT + 2 * master.shortest_round_trip()
-            && master.is_catching_up(limit_for_all(masters))
-    };
-    masters.marker_reads.len() >= MOST_STALLED_JOBS && masters.all.iter().any(is_awaited)
-}
-
 /// Only attempts show an outage. So a request makes them in the last second of its wait, and if it
 /// counts them or has a `max_outage`.
 fn must_try(progress: &WaitProgress) -> bool {
     let limits = &progress.limits;
     progress.left() <= LONG_TIMEOUT || limits.has_attempt_limit() || limits.max_outage.is_some()
+}
+
+/// Whether this many requests are active, although the masters are not behind.
+fn is_crowded(masters: &Masters, count: usize) -> bool {
+    masters.active.count() >= count && lag(masters) < LONG_TIMEOUT
+}
+
+/// A request whose wait is nearly over goes ahead of a crowd, because the CPU may yet serve it within
+/// its lease. That is unlikely if the request has waited here for a whole TTL.
+fn must_wait_for_crowd(masters: &Masters, progress: &WaitProgress, waited: Duration) -> bool {
+    is_crowded(masters, LARGEST_WAVE)
+        && (progress.left() > LONG_TIMEOUT || waited >= masters.settings.ttl)
 }
 
 async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Result<(), LockError> {
@@ -115,18 +90,21 @@ async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Resul
     // Even a request that does not wait for its lock waits for a while, so that a burst is served.
     let limit = progress.left().max(LONG_TIMEOUT);
     let start_waves = || drop(masters.runtime.spawn(admit_in_waves(masters.clone())));
-    let mut woken = None;
+    let waits_for_crowd = || must_wait_for_crowd(masters, progress, began.elapsed());
+    let mut place = None;
     loop {
         // A request that must try waits only in a burst. A link that is behind parks its attempts.
         let must_try = must_try(progress);
-        let is_burst = room(masters) == 0 || masters.gate.waiting() >= LARGEST_WAVE;
+        let is_queue_due_to_masters =
+            masters.gate.waiting() >= LARGEST_WAVE && !is_crowded(masters, LARGEST_WAVE / 2);
+        let is_burst = room(masters) == 0 || is_queue_due_to_masters || waits_for_crowd();
         let may_pass = !is_burst || lag(masters) >= LONG_TIMEOUT;
         if may_pass && (must_try || masters.gate.waiting() == gate::CAPACITY) {
             return Ok(());
         }
-        woken = woken.or_else(|| masters.gate.join(progress.began, start_waves));
+        place = place.or_else(|| masters.gate.join(progress.began, start_waves));
         let left = limit.saturating_sub(began.elapsed());
-        let Some(woken) = woken.as_mut().filter(|_| !left.is_zero()) else {
+        let Some(woken) = place.as_mut().filter(|_| !left.is_zero()) else {
             let (waiting, waited) = (masters.gate.waiting(), began.elapsed());
             return Err(LockError::Overloaded { waiting, waited });
         };
@@ -135,8 +113,13 @@ async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Resul
         } else {
             progress.left().saturating_sub(LONG_TIMEOUT)
         };
-        if timeout(pause, woken).await.is_ok() {
-            return Ok(());
+        if let Ok(woken_at) = timeout(pause, woken).await {
+            masters.active.record_running(woken_at.unwrap_or(began));
+            // On a busy runtime, several waves may have been woken before the first of them ran.
+            if !waits_for_crowd() {
+                return Ok(());
+            }
+            place = None;
         }
     }
 }
@@ -178,6 +161,35 @@ async fn admit_in_waves(masters: Arc<Masters>) {
             sleep(ADMISSION_TICK.max(worst_lag.min(LONG_TIMEOUT) / 100)).await;
             worst_lag = worst_lag.max(lag(&masters));
         }
+        until_crowd_has_thinned(&masters).await;
+        worst_lag = worst_lag.max(lag(&masters));
+    }
+}
+
+/// Waits until less than half a wave is active, or until the active requests seem idle.
+async fn until_crowd_has_thinned(masters: &Masters) {
+    let (mut count, mut changed) = (masters.active.count(), Instant::now());
+    while is_crowded(masters, LARGEST_WAVE / 2) && !masters.active.are_idle() {
+        sleep(ADMISSION_TICK).await;
+        if count != masters.active.count() {
+            (count, changed) = (masters.active.count(), Instant::now());
+        } else if changed.elapsed() >= idle_after(masters) {
+            masters.active.mark_idle();
+        }
+    }
+}
+
+/// For how long active requests may make no progress. A job holds its lock while it reads its marker,
+/// and that read waits even for a master that no quorum needs.
+fn idle_after(masters: &Masters) -> Duration {
+    let limit = limit_for_all(masters);
+    let is_awaited = |master: &Arc<dyn Master>| {
+        master.lag(Instant::now()) >= ACTIVE_REQUESTS_IDLE_AFTER && master.is_catching_up(limit)
+    };
+    if masters.all.iter().any(is_awaited) {
+        limit
+    } else {
+        ACTIVE_REQUESTS_IDLE_AFTER
     }
 }
 

@@ -19,6 +19,7 @@ use crate::coordinator::{Coordinator, Masters};
 use crate::error::{LockError, as_text};
 use crate::master::Fault;
 use crate::round::claim::Claim;
+use crate::runtime::active::Active;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
@@ -42,8 +43,9 @@ pub struct WaitProgress {
 #[derive(Default)]
 struct RetryState {
     /// The request has passed [admission control](super::admission), and no attempt has lacked a
-    /// quorum since.
+    /// quorum or come too late since.
     is_admitted: bool,
+    active: Option<Active>,
     /// How many attempts have failed, including those that were counted without being sent.
     attempts: u32,
     /// How much the default wait was lengthened, to outlast the time in which restarted masters may
@@ -143,7 +145,11 @@ impl WaitProgress {
         let mut state = lock(&self.state);
         state.attempts = state.attempts.saturating_add(1);
         state.min_time_until_quorum = min_time_until_quorum;
-        state.is_admitted &= !matches!(refused, LockError::NoQuorum { .. });
+        state.is_admitted &= !matches!(
+            refused,
+            LockError::NoQuorum { .. } | LockError::ValidityUsedUp { .. }
+        );
+        state.active = None;
         let limits = &self.limits;
         let is_last = limits.wait == Some(Wait::No) || limits.are_used_up_by(state.attempts);
         if is_last || refused.is_permanent() {
@@ -294,14 +300,16 @@ impl WaitProgress {
         !mem::replace(&mut lock(&self.state).is_admitted, true)
     }
 
-    /// Makes the request pass admission control again before its next attempt.
-    pub(super) fn revoke_admission(&self) {
-        lock(&self.state).is_admitted = false;
+    /// Counts the request as active, until it is refused, queues or ends.
+    pub(super) fn record_active(&self, active: Active) {
+        lock(&self.state).active = Some(active);
     }
 
     /// Records that the request has been admitted and has entered the local queue.
     pub(crate) fn record_queued(&self) {
-        lock(&self.state).has_queued = true;
+        let mut state = lock(&self.state);
+        state.has_queued = true;
+        state.active = None;
     }
 
     /// Waits until the request has entered the local queue. This future registers no waker, and

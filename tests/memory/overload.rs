@@ -1,13 +1,15 @@
 //! More requests than the masters can serve: held locks come first, and new requests wait or are
 //! refused.
 
-use futures::FutureExt;
 use futures::future::join_all;
-use redquorum::{LockError, MemoryMaster, Redlock};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use redquorum::{LockError, MemoryMaster, Redlock, Wait};
 use tokio::task::unconstrained;
 use tokio::time::sleep;
 
 use crate::helpers::*;
+use crate::support::kind::Kind;
 
 pub(crate) fn patient(masters: &[MemoryMaster]) -> Redlock {
     builder(masters).master_timeout(ms(5_000)).build().unwrap()
@@ -96,4 +98,58 @@ async fn a_dead_master_does_not_count_as_the_fastest() {
     masters[1].stall();
     let _requests = parked(&redlock, 3_000);
     assert_eq!(masters[2].executed(), 1_024);
+}
+
+/// Makes 5 000 requests at once, and polls none of them while it works under a lock, like a runtime
+/// whose thread is blocked. Returns how many got their lock.
+async fn serve_with_blocking_work(kind: Kind, wait: Wait, work: impl Fn(usize) -> u64) -> usize {
+    let masters = masters::<1>();
+    let redlock = builder(&masters).build().unwrap();
+    delay(&masters, &[1]);
+    let calls = (0..5_000).map(|number| kind.call(&redlock, &number.to_string()));
+    let mut requests =
+        FuturesUnordered::from_iter(calls.map(|call| unconstrained(call.acquire(wait))));
+    let mut served = 0;
+    while let Some(result) = requests.next().await {
+        match result {
+            Ok(held) => {
+                served += 1;
+                sleep(ms(work(served))).await;
+                assert!(held.guards()[0].is_valid(), "{kind:?}: lock {served}");
+            }
+            Err(error) => assert_matches!(error, LockError::Overloaded { .. }),
+        }
+    }
+    served
+}
+
+#[tokio::test(start_paused = true)]
+async fn p1_a_busy_client_takes_no_more_locks_than_it_can_use_in_time() {
+    for kind in [Kind::Plain, Kind::Fenced, Kind::Shared, Kind::OneOf] {
+        assert_eq!(
+            serve_with_blocking_work(kind, Wait::Forever, |_| 6).await,
+            5_000
+        );
+    }
+    let served = serve_with_blocking_work(Kind::Plain, ms(15_000).into(), |_| 6).await;
+    assert!(served >= 15_000 / 6, "{served}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn p1_requests_behind_a_long_piece_of_work_are_not_taken_for_abandoned() {
+    let work = |number| if number % 300 == 1 { 300 } else { 6 };
+    assert_eq!(
+        serve_with_blocking_work(Kind::Plain, Wait::Forever, work).await,
+        5_000
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn p2_a_busy_client_refuses_no_request_that_it_can_serve_within_the_ttl() {
+    for wait in [Wait::No, ms(2_000).into()] {
+        assert_eq!(
+            serve_with_blocking_work(Kind::Plain, wait, |_| 1).await,
+            5_000
+        );
+    }
 }

@@ -101,7 +101,7 @@ impl<K: Kind> Once<K> {
         // the lock's name, so it may be too long even though the lock's name is valid.
         request.validate(&due_marker().name)?;
         let attempt = || async move {
-            admission::enter_as_job(&lock.masters, progress).await?;
+            admission::enter(&lock.masters, progress).await?;
             let interval = schedule.min_repeat_interval();
             // Stop waiting for the lock as soon as the marker shows that another client has run the
             // job.

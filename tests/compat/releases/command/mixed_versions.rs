@@ -35,7 +35,9 @@ async fn interop_released_commands_read_the_token_of_a_leader() {
     let (host, fleet) = Host::with_masters(3).await;
     let redlock = crate::support::client::connect(fleet.builder().owner("web-1")).await;
     let _leadership = redlock.election("lead").campaign().await.unwrap();
-    for release in ["ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6", "261324a"] {
+    for release in [
+        "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6", "261324a",
+    ] {
         let released = released_command(release);
         host.run(&format!("{released} who lead"))
             .await
