@@ -33,18 +33,18 @@ pages! {
     one_server, "docs/one-server.md", "Porting a service that has one Redis and `SET NX`, with what it gains and pays.";
     operations, "docs/operations.md", "Deploying the masters.";
     production, "docs/production.md", "A checklist for servers, clients and monitoring.";
-    protocol, "docs/protocol.md", "How locks are acquired, held and waited for, and what the masters store.";
     readme, "README.md", "The first lock, the features and limits, and the table of pages.";
     runbook, "docs/runbook.md", "Procedures for maintenance and incidents.";
     safety, "docs/safety.md", "The guarantees, their assumptions, and what happens when one fails.";
     servers, "docs/servers.md", "The limits of hosted and Redis-compatible servers, and the ACL rules that each feature needs.";
     settings, "docs/settings.md", "All settings, with their defaults.";
+    specification, "docs/specification.md", "The exact rules of safety and progress, the protocol, and what the masters store.";
     troubleshooting, "docs/troubleshooting.md", "The most common messages, and what to do about each.";
     tutorial, "docs/tutorial.md", "How a lock works, the terms, and the defaults. Start here.";
     usage, "docs/guide.md", "Kinds of lock, guards, errors, shutdown, running something once, hand-over, listing locks, and tests.";
 }
 
-/// This page is now part of [Algorithm and protocol](crate::guide::protocol).
+/// This page is now part of the [Specification](crate::guide::specification#algorithm-and-protocol).
 pub mod algorithm {}
 
 /// This page is now part of the [Guide](crate::guide::usage#kinds-of-lock).
@@ -55,6 +55,9 @@ pub mod comparison {}
 
 /// This page is now part of [Hosted servers and permissions](crate::guide::servers#permissions).
 pub mod permissions {}
+
+/// This page is now part of the [Specification](crate::guide::specification#algorithm-and-protocol).
+pub mod protocol {}
 
 /// The samples of the guides, which the tests run.
 ///

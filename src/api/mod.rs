@@ -1,7 +1,7 @@
 //! The public types that users call, from the builder to the guard of a held lock.
 //!
 //! Throughout the crate, tags such as S11 and P3 name the safety and progress rules in
-//! `docs/safety.md`.
+//! `docs/specification.md`.
 
 // rustdoc shows a type's methods in the order of the modules that define them, so the common calls
 // come first and those for operators last. The blank lines keep rustfmt from sorting the groups

@@ -42,7 +42,7 @@ use crate::settings::{Retry, SurviveFailover, Wait};
 ///
 /// Before an error returns, the releases of the request's keys are written to all open connections.
 /// So the process may exit at once. As a rule even a stalled master then removes the keys when it
-/// resumes; [S6](crate::guide::safety#the-rules) has the exceptions.
+/// resumes; [S6](crate::guide::specification#the-rules) has the exceptions.
 ///
 /// # Cancel safety
 ///

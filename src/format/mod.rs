@@ -1,4 +1,4 @@
-//! The names of keys and the forms of values on the masters (`docs/protocol.md`). Released clients
+//! The names of keys and the forms of values on the masters (`docs/specification.md`). Released clients
 //! read and write them, so they can't change. The scripts recognise them with
 //! `master/scripts/format/`.
 //!

@@ -1,7 +1,7 @@
 //! Public patterns that are built on locks: leader election, handing a lock to another process,
 //! running a job once, and acquiring several permits of a semaphore.
 //!
-//! Tags such as S25 in the comments are the numbers of rules in `docs/safety.md`.
+//! Tags such as S25 in the comments are the numbers of rules in `docs/specification.md`.
 
 pub(crate) mod election;
 pub(crate) mod handover;

@@ -24,7 +24,7 @@ pub enum Key {
 }
 
 impl Key {
-    /// The key as `docs/protocol.md` gives it.
+    /// The key as `docs/specification.md` gives it.
     pub fn of(self, kind: Kind, name: &str) -> String {
         match self {
             Self::Lock => format!("lock:{}", kind.key(name)),

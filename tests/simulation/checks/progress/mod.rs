@@ -1,4 +1,4 @@
-//! The progress rules P1 to P5 of `docs/safety.md`, checked during the faults. This comment and the
+//! The progress rules P1 to P5 of `docs/specification.md`, checked during the faults. This comment and the
 //! comments of these files say how each condition is measured:
 //!
 //! | rule | file |
