@@ -28,9 +28,8 @@ pages! {
     cli, "docs/cli.md", "The `redquorum` command, which runs programs under locks.";
     fencing, "docs/fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
     jobs, "docs/jobs.md", "Recipes: a checkout, a scheduled job, and a worker with a leader.";
-    migrating, "docs/migrating.md", "Moving from rslock or a hand-written `SET NX`, while old and new clients run side by side.";
+    migrating, "docs/migrating.md", "Porting a hand-written `SET NX` or rslock, and rolling the port out.";
     monitoring, "docs/monitoring.md", "Alerts, metrics and logs.";
-    one_server, "docs/one-server.md", "Porting a service that has one Redis and `SET NX`, with what it gains and pays.";
     operations, "docs/operations.md", "Deploying the masters.";
     production, "docs/production.md", "A checklist for servers, clients and monitoring.";
     readme, "README.md", "The first lock, the features and limits, and the table of pages.";
@@ -52,6 +51,9 @@ pub mod choosing {}
 
 /// This page is now part of [Benchmarks and alternatives](crate::guide::benchmarks#other-libraries).
 pub mod comparison {}
+
+/// This page is now part of [Porting from `SET NX` or rslock](crate::guide::migrating).
+pub mod one_server {}
 
 /// This page is now part of [Hosted servers and permissions](crate::guide::servers#permissions).
 pub mod permissions {}
@@ -109,6 +111,22 @@ pub mod protocol {}
 #[doc = include_str!("../docs/samples/guarded_update.rs")]
 /// ```
 ///
+/// # `lease.rs`
+///
+/// A lock that is renewed until its guard is dropped:
+///
+/// ```
+#[doc = include_str!("../docs/samples/ports/lease.rs")]
+/// ```
+///
+/// # `stoppable.rs`
+///
+/// Work that is stopped if its lock is lost:
+///
+/// ```
+#[doc = include_str!("../docs/samples/ports/stoppable.rs")]
+/// ```
+///
 /// # `textbook.rs`
 ///
 /// The classic Redlock, with each of its settings:
@@ -123,5 +141,13 @@ pub mod protocol {}
 ///
 /// ```ignore
 #[doc = include_str!("../docs/samples/tls.rs")]
+/// ```
+///
+/// # `unstoppable.rs`
+///
+/// Work that can't be stopped, under a lock with a long TTL:
+///
+/// ```
+#[doc = include_str!("../docs/samples/ports/unstoppable.rs")]
 /// ```
 pub mod samples {}

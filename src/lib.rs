@@ -17,7 +17,7 @@
 //! | to | see |
 //! |---|---|
 //! | read the manual: use, guarantees and operation | [`guide::readme`], [`guide`] |
-//! | replace `SET NX` or rslock | [`guide::one_server`], [`guide::migrating`] |
+//! | replace `SET NX` or rslock | [`guide::migrating`] |
 //! | configure a client, and connect | [`Builder`], [`Builder::connect`] |
 //! | request a lock | [`Redlock::lock`], [`Request`] |
 //! | run a closure (a *section*) under a lock | [`Request::run`], [`Request::hold`], [`Request::run_spawned`], [`LeaseHandle`] |

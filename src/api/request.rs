@@ -223,9 +223,8 @@ impl<K: Kind> Request<K> {
     /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
     /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks other
     /// clients for an hour. A server that has just started also grants no such lock for an hour,
-    /// because it may have forgotten one that is still held (the *quarantine*). For work that can't
-    /// be stopped, [set the long TTL on the
-    /// builder](crate::guide::one_server#work-that-cant-be-stopped).
+    /// because it may have forgotten one that is still held (the *quarantine*). Keep a long TTL
+    /// only for locks that must [outlast a long outage](crate::guide::migrating#longer-outages).
     ///
     /// If any client of the same masters has a default TTL that is shorter than `ttl`, [set
     /// `max_ttl`](crate::guide::operations#different-ttls).

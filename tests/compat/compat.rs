@@ -7,6 +7,7 @@ mod other_libraries {
 }
 mod porting {
     mod rollout;
+    mod rslock_calls;
     mod side_by_side;
 }
 // `command/` needs the command's binary, so it is part of the suite in `cli/tests/commands/`.

@@ -37,23 +37,27 @@ fn it_shows_the_code_of_the_examples() {
 }
 
 #[test]
-fn the_page_for_one_server_shows_the_code_that_is_tested() {
-    let page = include_str!("../../docs/one-server.md");
-    let tested = [
-        include_str!("../../docs/samples/ports/unstoppable.rs"),
-        include_str!("../../docs/samples/ports/stoppable.rs"),
-        include_str!("../../docs/samples/ports/lease.rs"),
-    ];
-    let samples: Vec<_> = page
-        .split("```")
-        .filter_map(|block| block.strip_prefix("rust\n"))
-        .collect();
-    assert_eq!(samples, tested);
+fn the_porting_page_begins_with_the_recipe_that_is_tested() {
+    let mut blocks = include_str!("../../docs/migrating.md").split("```");
+    let first = blocks.find_map(|block| block.strip_prefix("rust\n"));
+    assert_eq!(
+        first,
+        Some(include_str!("../../docs/samples/ports/guard.rs"))
+    );
+}
 
+#[test]
+fn the_ways_to_shorten_a_quarantine_are_those_that_a_host_tests() {
     let host = include_str!("../hosts/pool/src/main.rs");
-    for call in [
-        ".max_pause(Duration::from_secs(3))",
-        ".restart_quarantine(false)",
+    for (page, call) in [
+        (
+            include_str!("../../docs/operations.md"),
+            ".max_pause(Duration::from_secs(3))",
+        ),
+        (
+            include_str!("../../docs/guide.md"),
+            ".restart_quarantine(false)",
+        ),
     ] {
         assert!(page.contains(call) && host.contains(call), "{call}");
     }
@@ -97,7 +101,6 @@ fn each_introduction_of_guards_warns_against_dropping_one_at_once() {
     for text in [
         include_str!("../../docs/guide.md"),
         include_str!("../../docs/migrating.md"),
-        include_str!("../../docs/one-server.md"),
         include_str!("../../src/api/acquire.rs"),
         include_str!("../../src/api/guard.rs"),
         TEXTBOOK,

@@ -35,7 +35,7 @@ pub struct NamedLocks {
 }
 
 impl NamedLocks {
-    /// Pass the builder for work that can't be stopped, with the longest of your TTLs.
+    /// Pass the builder of `unstoppable.rs`, with the longest of your TTLs.
     pub async fn connect(builder: Builder) -> Result<Self> {
         let redlock = builder.connect().await?;
         let slots = Mutex::default();

@@ -10,6 +10,7 @@ pub fn builder() -> Builder {
     Redlock::builder().ttl(OLD_TTL).max_pause(max_pause)
 }
 
+/// For a blocking closure, pass `async move { tokio::task::spawn_blocking(job).await? }` as `work`.
 pub async fn run_or_skip(
     redlock: &Redlock,
     key: &str,

@@ -11,7 +11,7 @@ impl Builder {
     /// such as `lock:`, if the servers hold other data.
     ///
     /// Clients with different prefixes don't exclude each other, so read
-    /// [Migrating](crate::guide::migrating) before you add a prefix. The prefix appears in the
+    /// [Porting](crate::guide::migrating) before you add a prefix. The prefix appears in the
     /// names of connections and in the metrics, so that you can [notice clients that
     /// disagree](crate::guide::settings#settings-that-must-agree).
     ///
@@ -82,9 +82,8 @@ impl Builder {
     ///
     /// **For "my work may take this long", use [`auto_extend`](crate::Request::auto_extend) with
     /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks
-    /// others for an hour, and so does a server that has just started. For [work that can't be
-    /// stopped](crate::guide::one_server#work-that-cant-be-stopped), keep the long TTL, and set
-    /// [`max_pause`](Self::max_pause).
+    /// others for an hour, and so does a server that has just started. Keep a long TTL only for
+    /// locks that must [outlast a long outage](crate::guide::migrating#longer-outages).
     ///
     /// Once a TTL is set, [`survive_failover`](Self::survive_failover) is off by default.
     ///

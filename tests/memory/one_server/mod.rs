@@ -2,6 +2,7 @@
 //! TTLs and drains.
 
 mod by_name;
+mod guard;
 mod max_ttl;
 mod old_keys;
 #[path = "../../../docs/samples/ports/mod.rs"]

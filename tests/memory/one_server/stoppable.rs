@@ -1,4 +1,4 @@
-//! Work that can be stopped, as `docs/one-server.md` describes it.
+//! Work that can be stopped, as `docs/migrating.md` describes it.
 
 use std::future::pending;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What `docs/one-server.md` says of work that can't be stopped.
+//! What `docs/migrating.md` says of work that can't be stopped.
 
 use std::future::pending;
 use std::time::Duration;

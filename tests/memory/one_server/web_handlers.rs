@@ -1,4 +1,4 @@
-//! The recipe of `docs/one-server.md` for a web handler, which spawns its work.
+//! The recipe of `docs/migrating.md` for a web handler, which spawns its work.
 
 use redquorum::Redlock;
 use tokio::sync::oneshot;

@@ -1,5 +1,5 @@
 //! `Builder::connect` returns once a quorum of masters has started and may vote, within the time
-//! that `docs/one-server.md` gives.
+//! that `docs/migrating.md` gives.
 
 use redquorum_test_support::rng::Rng;
 use tokio::time::sleep;

@@ -1,4 +1,4 @@
-//! The times that `docs/one-server.md` gives for a restart, for clients that make single attempts.
+//! The times that `docs/operations.md` gives for a restart, for clients that make single attempts.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

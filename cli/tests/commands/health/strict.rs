@@ -15,9 +15,9 @@ use crate::support::wait::eventually;
 
 const STRICT: &str = "redquorum status --strict";
 
-/// The check that the page for one server gives for its first or second pattern.
+/// The check that the porting page gives for a long TTL (0), or for default settings (1).
 fn line_of_the_manual(pattern: usize) -> &'static str {
-    let page = include_str!("../../../../docs/one-server.md");
+    let page = include_str!("../../../../docs/migrating.md");
     let mut checks = page.lines().filter(|line| line.starts_with(STRICT));
     checks.nth(pattern).unwrap()
 }

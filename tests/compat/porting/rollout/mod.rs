@@ -17,7 +17,7 @@ use crate::support::server::Server;
 #[test]
 fn the_page_shows_the_code_that_runs_here() {
     let page = include_str!("../../../../docs/migrating.md");
-    let (_, sample) = page.split_once("```rust\n").unwrap();
+    let (_, sample) = page.rsplit_once("```rust\n").unwrap();
     let (sample, _) = sample.split_once("```").unwrap();
     let (_comment, code) = include_str!("page.rs").split_once("\n\n").unwrap();
     assert_eq!(sample, code.replace("pub ", ""));

@@ -1,4 +1,4 @@
-//! The code of `docs/migrating.md`, letter for letter but for `pub`.
+//! The port of `using` in `docs/migrating.md`, letter for letter but for `pub`.
 
 use redquorum::{Builder, HoldError, Redlock};
 

@@ -9,7 +9,7 @@ use redquorum::Redlock;
 use rslock::{LockError, LockManager};
 
 use super::ports::by_name::{Locks, NamedLocks};
-use super::ports::{lease, stoppable, unstoppable};
+use super::ports::{guard, lease, stoppable, unstoppable};
 
 const OLD_TTL: Duration = Duration::from_secs(15 * 60);
 
@@ -18,6 +18,7 @@ pub enum Lock {
     /// `SET key 1 NX EX 900` and `DEL`, without a timeout.
     ByHand,
     Rslock,
+    Guard,
     Stoppable,
     Unstoppable,
     ByName,
@@ -29,6 +30,7 @@ pub enum Lock {
 pub enum Client {
     ByHand(Arc<redis::Client>),
     Rslock(LockManager),
+    Guard(Redlock),
     Stoppable(Redlock),
     Unstoppable(Redlock),
     ByName(Arc<NamedLocks>),
@@ -44,6 +46,7 @@ impl Client {
         Ok(match lock {
             Lock::ByHand => Self::ByHand(redis::Client::open(url)?.into()),
             Lock::Rslock => Self::Rslock(LockManager::new(vec![url])),
+            Lock::Guard => Self::Guard(default.await?),
             Lock::Stoppable => Self::Stoppable(default.await?),
             Lock::Unstoppable => Self::Unstoppable(with_old_ttl.connect().await?),
             Lock::ByName => Self::ByName(NamedLocks::connect(with_old_ttl).await?.into()),
@@ -54,6 +57,7 @@ impl Client {
     /// Does the work and returns true, or returns false if the lock is busy.
     pub async fn run_or_skip(&self, key: &str, work: Work) -> anyhow::Result<bool> {
         match self {
+            Self::Guard(redlock) => return guard::run_or_skip(redlock, key, work).await,
             Self::Stoppable(redlock) => return stoppable::run_or_skip(redlock, key, work).await,
             Self::Unstoppable(redlock) => {
                 return unstoppable::run_or_skip(redlock, key, work).await;

@@ -1,4 +1,4 @@
-//! Runs a hand-written `SET NX EX` lock, rslock and each port of `docs/one-server.md` through the
+//! Runs a hand-written `SET NX EX` lock, rslock and each port of `docs/migrating.md` through the
 //! same situations on real servers, and compares the outcomes with that page's table.
 //!
 //! The exact times, and leases that last for a day, are checked on virtual time: in
@@ -17,8 +17,8 @@ use self::client::Lock;
 use self::situations::*;
 
 const HEAD: &str = "\
-| situation | `SET NX EX 900` | rslock | first pattern | second pattern |
-|---|---|---|---|---|
+| situation | `SET NX EX 900` | rslock | the recipe | with `hold` | with the old TTL |
+|---|---|---|---|---|---|
 ";
 
 /// The table's column for one lock, with the name of each row. The situations mostly wait, so they
@@ -92,11 +92,11 @@ async fn column(lock: Lock) -> Vec<(&'static str, String)> {
 async fn the_manuals_table_shows_what_each_lock_does() {
     use Lock::*;
     let mut columns =
-        join_all([ByHand, Rslock, Unstoppable, Stoppable, ByName, Lease].map(column)).await;
-    // The page has one column for these three. A lease differs only in that it has no end, but its
+        join_all([ByHand, Rslock, Guard, Stoppable, Unstoppable, ByName, Lease].map(column)).await;
+    // The page has one column for the last three. A lease differs only in that it has no end, but its
     // first extension comes too late for this test.
-    for same in columns.split_off(4) {
-        assert_eq!(same, columns[2]);
+    for same in columns.split_off(5) {
+        assert_eq!(same, columns[4]);
     }
 
     let mut table = HEAD.to_owned();
@@ -104,7 +104,7 @@ async fn the_manuals_table_shows_what_each_lock_does() {
         let cells: Vec<&str> = columns.iter().map(|column| &*column[row].1).collect();
         table += &format!("| {name} | {} |\n", cells.join(" | "));
     }
-    let page = include_str!("../../../../docs/one-server.md");
+    let page = include_str!("../../../../docs/migrating.md");
     assert!(
         page.contains(&format!("\n\n{table}\n")),
         "the page lacks:\n{table}"
