@@ -1,4 +1,4 @@
-//! The program of the README: runs a section under a lock.
+//! The program of the README: works under a lock, unless somebody else holds it.
 //!
 //!     redis-server --bind 127.0.0.1 --save '' &
 //!     cargo run --example basic
@@ -10,13 +10,21 @@ async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
     let masters = std::env::var("REDQUORUM_MASTERS").unwrap_or("redis://127.0.0.1".into());
     let builder = redquorum::Redlock::builder().masters([masters]);
-    // If you port existing locks, leave out the prefix, so that their keys stay the same.
-    let redlock = builder.key_prefix("lock:").connect().await?; // 11 s on a new server
+    let redlock = builder.connect().await?;
 
-    // Waits for the lock, keeps it while the closure runs, and releases it.
-    let updating = redlock.lock("stock:42").run(async |_lease| {
-        println!("the stock is updated");
-        anyhow::Ok(())
-    });
-    updating.await
+    // Without `auto_extend`, the lock would expire after 10 s.
+    let request = redlock.lock("stock:42").auto_extend();
+    // Without `fail_if_busy`, the request would wait for the holder.
+    let guard = match request.fail_if_busy().await {
+        Ok(guard) => guard,
+        Err(error) if error.is_busy() => return Ok(()), // skip the work
+        Err(error) => return Err(error.into()),
+    };
+
+    println!("the stock is updated"); // your work, for up to an hour
+
+    if let Err(error) = guard.release().await {
+        eprintln!("{error}"); // the lock was lost, or the server did not answer
+    }
+    Ok(())
 }

@@ -4,6 +4,8 @@
 //! then copy one of the [recipes](crate::guide::jobs), and go through the [production
 //! checklist](crate::guide::production). The other pages are for looking things up.
 
+pub mod runtime;
+
 /// Makes a module of each page. A page's link references lead to files. The definitions of
 /// `guide/links.md` come first, so in rustdoc the same references lead to the modules. A new
 /// reference to a page or a section needs a line there.

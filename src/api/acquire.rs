@@ -32,7 +32,7 @@ impl<K: Kind> Request<K> {
     /// If a lock is lost, the section is dropped at its next `.await`, unless
     /// [`finish_on_loss`](Self::finish_on_loss) is set. Code between two awaits can't be stopped,
     /// so call [`reserve`](LeaseHandle::reserve) before a step that matters. Such code can stall
-    /// unexpectedly: even [writing a log line](crate#what-your-own-threads-can-still-do) can block
+    /// unexpectedly: even [writing a log line](crate::guide::runtime#what-your-own-threads-can-still-do) can block
     /// the thread.
     ///
     /// # Errors

@@ -27,6 +27,9 @@ use crate::runtime::log;
 /// **Keep the guard in a variable.** `let _ = request.await?` and
 /// `if request.try_once().await.is_ok()` drop it at once, so the work runs without the lock.
 ///
+/// The lease ends within one TTL, 10 s by default, unless you extend it or the request has
+/// [`auto_extend`](crate::Request::auto_extend).
+///
 /// A guard does not stop your code when the lease ends. Call [`reserve`](Self::reserve) before each
 /// step that matters, or wait for [`lost`](Self::lost).
 ///
@@ -363,7 +366,7 @@ impl Guard {
     /// master has not answered by then, the release is repeated in the background until the master
     /// answers.
     ///
-    /// If lines are still on their way [to the log](crate#logs-and-metrics), the call then waits
+    /// If lines are still on their way [to the log](crate::guide::runtime#logs-and-metrics), the call then waits
     /// for them: up to 1 s if the lock was lost, and otherwise up to 100 ms.
     ///
     /// # Errors

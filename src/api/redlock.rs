@@ -91,6 +91,11 @@ impl Redlock {
     /// # }
     /// ```
     ///
+    /// **A guard's lock is not extended unless you ask for that.** After
+    /// `let guard = redlock.lock(key).await?`, the lock expires at the end of its TTL, 10 s by
+    /// default, even if your work goes on. Add [`auto_extend`](Request::auto_extend) to the
+    /// request, or use [`run`](Request::run), which always extends the lock.
+    ///
     /// **Pass an id as text**, as in `lock(format!("order:{id}"))`. A `Uuid` is accepted too, but
     /// as 16 raw bytes, so `lock(id)` and `lock(id.to_string())` don't exclude each other.
     ///
@@ -226,7 +231,7 @@ impl Redlock {
     /// ends.
     ///
     /// `settled` also waits up to 1 s until your subscriber and recorder have received the queued
-    /// [log lines and metrics](crate#logs-and-metrics). So call it before a test reads the log or
+    /// [log lines and metrics](crate::guide::runtime#logs-and-metrics). So call it before a test reads the log or
     /// the metrics, and before a fork.
     ///
     /// ```no_run

@@ -91,7 +91,7 @@ impl Redlock {
     /// parent.
     ///
     /// Within `limit`, the call then waits up to 1 s for the [log and the
-    /// metrics](crate#logs-and-metrics).
+    /// metrics](crate::guide::runtime#logs-and-metrics).
     ///
     /// ```no_run
     /// # use std::time::Duration;

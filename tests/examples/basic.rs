@@ -1,7 +1,13 @@
 //! `examples/basic.rs` on masters that have just started.
 
+use std::time::Duration;
+
+use redquorum::Redlock;
+use tokio::time::{Instant, sleep};
+
 use crate::masters::Masters;
 use crate::program::{Log, Program};
+use crate::support::server::Server;
 
 #[tokio::test]
 async fn basic_with_a_comma_in_the_password() {
@@ -11,4 +17,56 @@ async fn basic_with_a_comma_in_the_password() {
     assert!(basic.exit().await.success());
     assert_eq!(log.count("the stock is updated"), 1);
     assert_eq!(log.count("so it grants no locks for"), 3);
+}
+
+/// The example's `main`, with other work.
+async fn program(masters: String, work: impl Future<Output = ()>) -> anyhow::Result<()> {
+    let builder = redquorum::Redlock::builder().masters([masters]);
+    let redlock = builder.connect().await?;
+
+    // Without `auto_extend`, the lock would expire after 10 s.
+    let request = redlock.lock("stock:42").auto_extend();
+    // Without `fail_if_busy`, the request would wait for the holder.
+    let guard = match request.fail_if_busy().await {
+        Ok(guard) => guard,
+        Err(error) if error.is_busy() => return Ok(()), // skip the work
+        Err(error) => return Err(error.into()),
+    };
+
+    work.await;
+
+    if let Err(error) = guard.release().await {
+        eprintln!("{error}"); // the lock was lost, or the server did not answer
+    }
+    Ok(())
+}
+
+#[test]
+fn the_program_here_differs_from_the_example_only_in_its_work() {
+    let example = include_str!("../../examples/basic.rs");
+    let (_set_up, code) = example.split_once("let builder").unwrap();
+    let work = code.lines().find(|line| line.contains("// your work"));
+    let code = code.replace(work.unwrap().trim(), "work.await;");
+    assert_contains!(include_str!("basic.rs"), code.as_str());
+}
+
+#[tokio::test]
+async fn the_lock_is_kept_through_30_s_of_work() {
+    let server = Server::start().await;
+    let rival = Redlock::builder().masters([server.url()]).build().unwrap();
+    let mut has_worked = false;
+    let work = async {
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(30) {
+            sleep(Duration::from_millis(250)).await;
+            let refusal = rival.lock("stock:42").fail_if_busy().await.unwrap_err();
+            assert!(refusal.is_busy(), "{refusal}");
+        }
+        let second = program(server.url(), async { panic!("a second holder") });
+        second.await.unwrap();
+        has_worked = true;
+    };
+    program(server.url(), work).await.unwrap();
+    assert!(has_worked);
+    assert_eq!(server.get("stock:42").await, None);
 }

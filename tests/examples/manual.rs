@@ -37,6 +37,18 @@ fn it_shows_the_code_of_the_examples() {
 }
 
 #[test]
+fn the_front_page_shows_the_program_of_the_readme() {
+    let lines = include_str!("../../src/lib.rs").lines();
+    let page: Vec<_> = lines
+        .map_while(|line| line.strip_prefix("//! ").or(line.strip_prefix("//!")))
+        .collect();
+    assert_shows(
+        &page.join("\n").replace("```no_run", "```rust,no_run"),
+        &[BASIC],
+    );
+}
+
+#[test]
 fn the_porting_page_begins_with_the_recipe_that_is_tested() {
     let mut blocks = include_str!("../../docs/migrating.md").split("```");
     let first = blocks.find_map(|block| block.strip_prefix("rust\n"));
@@ -101,6 +113,8 @@ fn each_introduction_of_guards_warns_against_dropping_one_at_once() {
     for text in [
         include_str!("../../docs/guide.md"),
         include_str!("../../docs/migrating.md"),
+        include_str!("../../README.md"),
+        include_str!("../../src/lib.rs"),
         include_str!("../../src/api/acquire.rs"),
         include_str!("../../src/api/guard.rs"),
         TEXTBOOK,

@@ -109,4 +109,11 @@ async fn the_manuals_table_shows_what_each_lock_does() {
         page.contains(&format!("\n\n{table}\n")),
         "the page lacks:\n{table}"
     );
+
+    // The README has some of these rows, with the first three locks.
+    let readme = include_str!("../../../../README.md");
+    let (_, excerpt) = readme.split_once("| situation |").unwrap();
+    for row in excerpt.lines().skip(2).take_while(|row| !row.is_empty()) {
+        assert!(table.lines().any(|line| line.starts_with(row)), "{row}");
+    }
 }
