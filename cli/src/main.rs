@@ -38,9 +38,26 @@ use crate::resources::Shortage;
 use crate::run::Run;
 use crate::settings::Settings;
 
+/// The layout of `redquorum --help`. It leaves out the options, which each command's help lists.
+const HELP: &str = "\
+{about}
+
+Examples:
+  export REDQUORUM_MASTERS=redis://127.0.0.1:6379   # separate several URLs with commas
+  redquorum run report -- echo hello                # wait for the lock, run, and release
+  redquorum status                                  # check the masters
+
+{usage-heading} {usage}
+
+Commands:
+{subcommands}
+
+`redquorum help COMMAND` lists a command's options, and `redquorum --version` prints the version.\
+{after-help}";
+
 /// Run programs under distributed locks, held on a majority of independent Redis or Valkey masters.
 #[derive(Parser)]
-#[command(name = "redquorum", version, after_long_help = exit::HELP)]
+#[command(name = "redquorum", version, help_template = HELP, after_long_help = exit::HELP)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -52,7 +69,13 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run a program while holding a lock.
+    /// Run a program while holding a lock
+    ///
+    /// Examples:
+    ///   export REDQUORUM_MASTERS=redis://127.0.0.1:6379
+    ///   redquorum run report -- echo hello                 # wait for the lock
+    ///   redquorum run report -n -- echo hello              # skip the job if the lock is held
+    ///   redquorum run report --once-per 1d -- echo hello   # run on one host, once a day
     ///
     /// The lock is extended until the program exits. If the lock is lost or can't be extended, the
     /// program and its descendants get SIGTERM, then SIGKILL.
@@ -64,7 +87,7 @@ enum Command {
     /// The program gets the lock's name in REDQUORUM_LOCK, the fencing token of an exclusive lock
     /// in REDQUORUM_FENCING_TOKEN, and the number of a permit in REDQUORUM_PERMIT. On masters that
     /// forbid INFO there is no fencing token.
-    #[command(after_long_help = exit::HELP)]
+    #[command(verbatim_doc_comment, after_long_help = exit::HELP)]
     Run(Run),
     /// Check the masters and their clients. Exits with 0 if a lock can be acquired, otherwise 69.
     ///

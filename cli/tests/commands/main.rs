@@ -12,6 +12,7 @@ mod fail_if_busy;
 mod flock;
 mod foreign;
 mod health;
+mod help;
 mod helpers;
 mod launch;
 mod listing;
