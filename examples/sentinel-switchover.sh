@@ -10,7 +10,8 @@
 # Then it lets the sentinel promote one, and makes the other servers follow it. It gives up if the
 # failover has not begun after a second of that pause. The key sentinel-switchover:<primary> keeps a
 # second script out for 5 s. If the script stalls for 2 s after it has asked for the failover, it
-# exits with 2, and new locks pause for the full 20 s.
+# exits with 2, and new locks pause for the full 20 s. Writes can then be lost. A busy host can be
+# that slow with TLS, because each command needs a new handshake.
 #
 # If the sentinel knows a replica by another name than the replica announces, the script first sends
 # it SENTINEL RESET, and waits some seconds until it has found the group again.

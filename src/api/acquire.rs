@@ -67,7 +67,7 @@ impl<K: Kind> Request<K> {
     /// let patient = redlock.lock("report").wait(Duration::from_secs(60));
     /// patient.hold(async |_lease| println!("writing the report")).await?;
     ///
-    /// // One attempt, which also fails in a brief outage. `fail_if_busy` outlasts those.
+    /// // Without a wait, it also fails in a brief outage. `fail_if_busy` outlasts those.
     /// let impatient = redlock.lock("cache").wait(Wait::No);
     /// impatient.hold(async |_lease| println!("refreshing the cache")).await?;
     /// # Ok(())

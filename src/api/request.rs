@@ -132,7 +132,10 @@ impl Request {
     ///
     /// Each read lock has its own TTL, and is extended, lost and released independently of the
     /// others. New readers wait behind the requests that are already waiting, so a stream of
-    /// readers can't starve a writer.
+    /// waiting readers can't starve a writer. But on several masters, readers that keep trying
+    /// without waiting can delay a writer by seconds. [P3] has the other exceptions.
+    ///
+    /// [P3]: crate::guide::specification#p3-a-waiter-gets-its-turn
     ///
     /// Before the deadline, the loss of a read lock is noticed only at the next extension. A read
     /// lock can't be upgraded to a write lock. A task that holds a read lock and requests another

@@ -184,7 +184,9 @@ impl LongestOverlap {
 /// How long a request waits for a lock that is not available at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// The request makes one attempt, and does not wait.
+    /// The request waits neither for a holder nor through an outage. Like
+    /// [`try_once`](crate::Request::try_once), it still tries again after a tie or a broken
+    /// connection.
     No,
     /// The request waits for up to this long. An attempt that is under way at the limit is the
     /// last. If none is under way, the request makes one more attempt.
