@@ -2,7 +2,8 @@
 //!
 //! Start with the [README](crate::guide::readme) and the [short tutorial](crate::guide::tutorial),
 //! then copy one of the [recipes](crate::guide::jobs), and go through the [production
-//! checklist](crate::guide::production). The other pages are for looking things up.
+//! checklist](crate::guide::production). To replace an existing lock, follow
+//! [Porting](crate::guide::migrating). The other pages are for looking things up.
 
 pub mod runtime;
 

@@ -133,10 +133,10 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// Makes one attempt, without waiting for others to release the lock. If several clients ask
+    /// Asks for the lock, without waiting for others to release it. If several clients ask
     /// for a free lock at the same moment, one client gets the lock.
     ///
-    /// **The attempt also fails while the masters stall, and for about 11 s after they restart.**
+    /// **The call also fails while the masters stall, and for about 11 s after they restart.**
     /// To skip work only if somebody else has the lock, use [`fail_if_busy`](Self::fail_if_busy).
     ///
     /// ```no_run

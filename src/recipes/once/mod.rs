@@ -215,7 +215,7 @@ impl<K: Kind> Once<K> {
     /// for the *marker*, the key that records an earlier run. The request waits for slow masters
     /// too, because a slow master may be the only one that still has the marker.
     ///
-    /// The request waits for a silent master for at least one second, or for the [master
+    /// It normally gives up on a master that has been silent for one second, or for the [master
     /// timeout](crate::Builder::master_timeout) if you have set one. If the client reconnects to a
     /// master meanwhile, the request waits for the new connection, and asks that master once more.
     ///
