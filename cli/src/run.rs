@@ -108,6 +108,7 @@ impl Run {
         settings: &Settings,
         output: Output,
     ) -> Result<u8, Exit> {
+        let config = &self.without_zero_wait(config);
         let mut signals = Signals::listen().map_err(Shortage)?;
         let once = OnceJob::new(&self.name, &self.once, settings);
         let once = once.as_ref();
@@ -239,6 +240,17 @@ impl Run {
             exit => !matches!(exit, Exit::Nested(_) | Exit::Blocked(_)),
         };
         self.quiet && exit.status() == TAKEN && is_ordinary
+    }
+
+    /// With `--nonblock`, drops the settings of the config file that allow no wait at all, because
+    /// they would disable that flag.
+    fn without_zero_wait(&self, config: &Config) -> Config {
+        let mut config = config.clone();
+        if self.nonblock {
+            config.wait.take_if(|wait| wait.is_zero());
+            config.retry_attempts.take_if(|attempts| *attempts == 1);
+        }
+        config
     }
 
     fn build_client(&self, config: &Config, once: Option<&OnceJob>) -> Result<Redlock, Exit> {

@@ -78,6 +78,24 @@ async fn one_of_three_runs_after_a_stall() {
 }
 
 #[tokio::test]
+async fn a_config_file_that_allows_no_wait_does_not_disable_the_flag() {
+    join_all(["wait = '0s'", "retry-attempts = 1"].map(async |setting| {
+        let (host, mut fleet) = Host::with_masters(1).await;
+        host.write("config.toml", host.read("config.toml") + setting);
+        fleet[0].kill();
+        for flags in ["", "-n --wait 0s"] {
+            let script = format!("redquorum run job {flags} -- true");
+            host.run(&script)
+                .await
+                .gave(69, "refused")
+                .without("after 15 s");
+        }
+        assert_one_of_three_runs(&host, "", fleet[0].restart()).await;
+    }))
+    .await;
+}
+
+#[tokio::test]
 async fn a_server_that_stays_down_is_an_outage_at_the_end_of_the_wait() {
     let (host, mut fleet) = Host::with_masters(1).await;
     fleet[0].kill();
