@@ -140,21 +140,35 @@ async fn describe_missing(
     name: &str,
     settings: &Settings,
 ) -> Result<String, Exit> {
-    refuse_cluster_nodes(&redlock.masters().await)?;
+    let masters = redlock.masters().await;
+    refuse_cluster_nodes(&masters)?;
     let key = settings.key(name);
+    let foreign = Exit::Usage(format!(
+        "the key {key:?} exists but is not a redquorum lock; nothing was removed"
+    ));
     let sought = name_and_key(name, settings);
     match redlock.inspect(name).await {
         Inspection::Free => Ok(format!("nobody has {sought}")),
         Inspection::Held(holders) if !holders.iter().any(Holder::is_foreign) => Ok(format!(
             "removed nothing: {name:?} was free, and has been taken meanwhile"
         )),
-        Inspection::Held(_) | Inspection::NotALock => Err(Exit::Usage(format!(
-            "the key {key:?} exists but is not a redquorum lock; nothing was removed"
-        ))),
+        Inspection::Held(_) | Inspection::NotALock => Err(foreign),
+        _ if masters.has_quorum() && has_foreign_values(redlock, name).await? => Err(foreign),
         _ => Ok(format!(
             "removed nothing: no redquorum lock {sought} was found, but no quorum says that it is free"
         )),
     }
+}
+
+/// Whether foreign values are the reason why the voting masters disagree about the key. If tokens of
+/// ours were the reason, `find` would show them as leftovers. The key is read anew, because the
+/// masters also disagree for a moment while a lock changes hands.
+async fn has_foreign_values(redlock: &Redlock, name: &str) -> Result<bool, Exit> {
+    let (locks, inspection) = tokio::join!(
+        redlock.find_without_permits(name.as_bytes()),
+        redlock.inspect(name)
+    );
+    Ok(locks?.is_empty() && inspection == Inspection::Unclear)
 }
 
 /// Whether `lock` is the committed marker of a `--once` run, as opposed to a `--once-per` run.

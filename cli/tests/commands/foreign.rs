@@ -201,6 +201,45 @@ async fn other_keys_are_neither_listed_nor_removed() {
 }
 
 #[tokio::test]
+async fn unlock_fails_if_the_masters_have_different_foreign_values() {
+    let (host, mut fleet) = Host::with_masters(3).await;
+    let assert_fails = async |arguments: &str| {
+        host.run(&format!("redquorum unlock {arguments} -y"))
+            .await
+            .gave(65, "not a redquorum lock")
+            .without("private");
+    };
+    for key in ["strings", "mixed", "single"] {
+        fleet[0].run(&format!("SETEX {key} 600 private0")).await;
+    }
+    fleet[1].run("SETEX strings 600 private1").await;
+    fleet[1].run("HSET mixed private private").await;
+    for arguments in ["strings", "strings --json", "mixed"] {
+        assert_fails(arguments).await;
+    }
+
+    // A value on one master blocks the lock only while another master is down.
+    host.run("redquorum unlock single -y")
+        .await
+        .gave(0, "nobody has");
+    fleet[2].kill();
+    assert_fails("single").await;
+    assert_eq!(
+        fleet[0].ask::<usize>("EXISTS strings mixed single").await,
+        3
+    );
+}
+
+#[tokio::test]
+async fn unlock_does_not_take_a_quarantine_for_a_foreign_value() {
+    let server = Server::start().await;
+    let host = Host::with_config(master(server.url()) + "ttl = '1h'");
+    host.run("redquorum unlock job -y")
+        .await
+        .gave(0, "no quorum says");
+}
+
+#[tokio::test]
 async fn a_lock_whose_name_is_that_of_a_setting_is_not_called_foreign() {
     let server = Server::start().await;
     let host = Host::new(&[server.url()]);
