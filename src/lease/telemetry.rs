@@ -20,6 +20,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::incident::{IncidentKind, Occurrence};
 use crate::runtime::log::SpanSlot;
 use crate::runtime::mutex::lock;
+use crate::runtime::rounded::Rounded;
 use crate::runtime::scheduler::{Timer, new_timer_id};
 use crate::settings::timing::{LONG_HOLD, SUSPENSION_POLL};
 
@@ -225,7 +226,11 @@ pub(super) fn log_loss(lease: &LeaseState, reason: &LossReason, late_by: Duratio
         lease.forget_silence();
     }
     let faults = lease.extension_faults();
-    let (summary, cause) = loss::describe(reason, faults, is_auto_extended, paused_for);
+    let (summary, mut cause) = loss::describe(reason, faults, is_auto_extended, paused_for);
+    if *reason == LossReason::Expired {
+        let ttl = Rounded(lease.claim.ttl().as_duration());
+        cause = format!("it was acquired with a TTL of {ttl}, and {cause}");
+    }
     warn(lease, IncidentKind::Loss(summary), LOST, Some(cause));
 }
 

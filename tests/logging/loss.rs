@@ -93,6 +93,28 @@ async fn a_lease_that_is_shorter_than_a_timeout_names_the_silent_master() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lease_that_runs_out_is_logged_with_its_ttl() {
+    for cause in ["not extended", "no answer", "no master has failed", "ago"] {
+        let (log, _logging) = Log::of_thread();
+        let masters = masters::<1>();
+        let mut request = redlock(&masters).lock(KEY).ttl(ms(30));
+        if cause != "not extended" {
+            request = request.auto_extend();
+        }
+        let guard = request.await.unwrap();
+        match cause {
+            "no answer" => masters[0].stall(),
+            "ago" => advance(ms(60_000)).await,
+            _ => advance(ms(30)).await,
+        }
+        guard.lost().await;
+        let line = log.lines_with("a lock was lost").concat();
+        assert_contains!(line, cause);
+        assert_contains!(line, "a TTL of 30 ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_last_reply_does_not_hide_the_fault() {
     let masters = masters::<1>();
     let guard = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
