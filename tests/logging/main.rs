@@ -8,6 +8,7 @@ mod collector;
 mod health;
 #[path = "../memory/helpers.rs"]
 mod helpers;
+mod logger;
 mod long_holds;
 mod loss;
 mod outage;

@@ -105,5 +105,10 @@ pub(super) fn subscriber_of(span: &Span) -> Option<Dispatch> {
 /// Whether `subscriber` must be made the thread's default. A program without a subscriber must get
 /// none: once any subscriber has been set, `tracing` stops passing events to the `log` crate.
 fn must_set_as_default(subscriber: &Dispatch) -> bool {
-    !subscriber.is::<NoSubscriber>() || !dispatcher::get_default(Dispatch::is::<NoSubscriber>)
+    !subscriber.is::<NoSubscriber>() || has_subscriber()
+}
+
+/// Whether this thread has a subscriber, either a scoped one or the global one.
+pub(crate) fn has_subscriber() -> bool {
+    !dispatcher::get_default(Dispatch::is::<NoSubscriber>)
 }

@@ -1,7 +1,8 @@
 //! The library's log. The program's subscriber may block or panic, so only the [`writer`] thread
 //! calls it (S28). All other code uses [`log!`] and [`in_span!`]. These macros ask their
 //! [`Statement`] whether it is enabled, and then queue a [`Line`] for the writer. `make lint`
-//! rejects the macros of `tracing` elsewhere.
+//! rejects the macros of `tracing` elsewhere. Without a subscriber, events go to the logger of the
+//! `log` crate.
 
 mod line;
 mod span;
@@ -12,7 +13,7 @@ use std::fmt::Display;
 
 use tracing::field::DisplayValue;
 
-pub(crate) use self::line::Line;
+pub(crate) use self::line::{Line, has_subscriber};
 pub(crate) use self::span::{RequestSpan, SectionSpan, SpanSlot, in_span};
 pub(crate) use self::statement::{Statement, statement};
 #[cfg(feature = "testing")]
@@ -33,7 +34,11 @@ macro_rules! queue_event {
             let message = format!($format $($argument)*);
             let ($($field,)*) = ($($value,)*);
             let write = move || {
-                tracing::event!(target: $target, tracing::Level::$level, $($field,)* "{message}");
+                if $crate::runtime::log::has_subscriber() {
+                    tracing::event!(target: $target, tracing::Level::$level, $($field,)* "{message}");
+                } else {
+                    statement.write_to_logger(message, &[$(&$field),*]);
+                }
             };
             $crate::runtime::log::Line::queue(statement, Box::new(write));
         }

@@ -1,9 +1,11 @@
 //! Caches the answers of the program's log filters. A filter may block, so only the writer thread
 //! calls it, and other threads use the cache to decide whether to queue a line.
 
+use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tracing::Level;
+use tracing::field::{Field, Value};
 use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 use tracing_core::callsite::{Callsite, DefaultCallsite};
 
@@ -70,9 +72,8 @@ impl Statement {
         !self.is_registered.load(Ordering::Acquire) || !self.callsite.interest().is_never()
     }
 
-    /// With its feature `log`, `tracing` passes events on to the `log` crate.
     fn may_logger_want_it(&self) -> bool {
-        self.logger_level() <= log::max_level()
+        self.logger_level() <= log::max_level().min(log::STATIC_MAX_LEVEL)
             && self.refused_until.load(Ordering::Relaxed) <= millis(Clock::System.now())
     }
 
@@ -89,6 +90,33 @@ impl Statement {
             let until = Clock::System.now().after(LOG_FILTER_CACHED_FOR);
             self.refused_until.store(millis(until), Ordering::Relaxed);
         }
+    }
+
+    /// Gives an event to the logger of the `log` crate, in the format of `tracing`'s feature `log`.
+    /// Call this in place of `event!`, which would repeat the line if that feature is on. Only the
+    /// writer thread may call this, after [`ask_filters`](Self::ask_filters).
+    pub(crate) fn write_to_logger(&self, mut message: String, values: &[&dyn Value]) {
+        if !self.may_logger_want_it() {
+            return;
+        }
+        let metadata = self.callsite.metadata();
+        let mut append = |field: &Field, value: &dyn Debug| {
+            message += &format!(" {field}={value:?}");
+        };
+        // The first field is the message.
+        for (field, value) in metadata.fields().iter().skip(1).zip(values) {
+            value.record(&field, &mut append);
+        }
+        log::logger().log(
+            &log::Record::builder()
+                .level(self.logger_level())
+                .target(metadata.target())
+                .module_path(metadata.module_path())
+                .file(metadata.file())
+                .line(metadata.line())
+                .args(format_args!("{message}"))
+                .build(),
+        );
     }
 
     fn logger_level(&self) -> log::Level {

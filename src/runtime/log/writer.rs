@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tracing::Dispatch;
 
-use super::{Line, statement};
+use super::{Line, has_subscriber, statement};
 use crate::runtime::clock::Clock;
 use crate::runtime::flush;
 use crate::runtime::outbox::Outbox;
@@ -171,15 +171,16 @@ impl LostLines {
     /// Logs the count. Returns `false` if the subscriber has panicked.
     fn report(&mut self) -> bool {
         let count = self.count;
-        let write = move || {
-            tracing::event!(
-                target: TARGET,
-                tracing::Level::WARN,
-                count,
-                "log lines were lost, because the subscriber was blocked, too slow or panicked"
-            );
-        };
+        let message =
+            "log lines were lost, because the subscriber was blocked, too slow or panicked";
         let statement = statement!(EVENT, "event", WARN, TARGET, "message", "count");
+        let write = move || {
+            if has_subscriber() {
+                tracing::event!(target: TARGET, tracing::Level::WARN, count, "{message}");
+            } else {
+                statement.write_to_logger(message.to_owned(), &[&count]);
+            }
+        };
         let line = Line::without_context(statement, Box::new(write), self.subscriber.clone());
         let is_written = line.write();
         self.last_try = Instant::now();

@@ -105,7 +105,7 @@ async fn an_idle_process_shows_the_manuals_series_at_zero_to_a_late_recorder() {
 
 #[tokio::test]
 #[ignore = "make test-hosts"]
-async fn env_logger_gets_the_log_through_the_feature_log_of_tracing() {
+async fn env_logger_gets_the_log_beside_the_feature_log_of_tracing() {
     let log = assert_exported(&[], 0).await;
     assert_contains!(log, "redquorum::master");
 }
