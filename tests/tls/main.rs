@@ -66,6 +66,26 @@ async fn close_after_handshake(listener: &TcpListener, server: &str) {
     }
 }
 
+/// On loopback, TCP sometimes connects before the dial first waits. The rounds repeat that race.
+#[tokio::test]
+async fn p5_an_accepted_handshake_goes_on_after_the_connect_timeout() {
+    let server = Server::start().await;
+    let authority = Authority::new();
+    let url = authority.serve(&server, "here", &NO_CLIENTS).await;
+    let address = url.strip_prefix("rediss://").unwrap();
+    for _ in 0..50 {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("rediss://{}", listener.local_addr().unwrap());
+        let builder = support::builder().redis_clients([trusting(&url, &authority)]);
+        let redlock = client::cold(builder.connect_timeout(Duration::from_millis(50)));
+        client::until_health(&redlock, |states| {
+            states.to_string().contains("no connection within")
+        })
+        .await;
+        finished(close_after_handshake(&listener, address)).await;
+    }
+}
+
 /// That is what a proxy does that ends TLS, while its server is down.
 #[tokio::test]
 async fn p5_a_peer_that_closes_after_each_handshake_is_dialled_ever_more_rarely() {

@@ -46,14 +46,15 @@ impl Dial {
         if let Ok(result) = timeout(self.timeouts.connect, &mut step).await {
             return result;
         }
-        let is_accepted = self.is_accepted.load(Relaxed);
-        // On loopback, TCP can connect before the dial first waits, which `watch_tcp` misses.
-        let has_tcp = is_accepted || self.endpoint.is_loopback();
-        let may_lack_tls = has_tcp && self.is_first_contact && self.endpoint.uses_tls();
+        let uses_tls = self.endpoint.uses_tls();
+        // A TLS dial has its own thread, so on loopback the runtime can report the TCP connection
+        // before the dial first waits. `watch_tcp` misses that.
+        let has_tcp = self.is_accepted.load(Relaxed) || (uses_tls && self.endpoint.is_loopback());
+        let may_lack_tls = has_tcp && self.is_first_contact && uses_tls;
         let message = self
             .timeouts
             .describe_late_step(may_lack_tls.then_some(IF_NO_TLS));
-        if is_accepted {
+        if has_tcp {
             (self.on_late)(Fault::unreachable(&*message));
             if let Ok(result) = timeout_at(self.began + LONGEST_DIAL, step).await {
                 lock(&self.budget).answered_late_at = result.is_ok().then(Instant::now);
