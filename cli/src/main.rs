@@ -45,7 +45,7 @@ const HELP: &str = "\
 Examples:
   export REDQUORUM_MASTERS=redis://127.0.0.1:6379   # separate several URLs with commas
   redquorum run report -- echo hello                # wait for the lock, run, and release
-  redquorum status                                  # check the masters
+  redquorum run report -n -- echo hello             # skip the job if the lock is held
 
 {usage-heading} {usage}
 

@@ -21,7 +21,7 @@ async fn assert_begins_with_examples(command: &str, jobs: usize) {
 
 #[tokio::test]
 async fn the_help_begins_with_examples_that_work() {
-    assert_begins_with_examples("redquorum --help", 1).await;
+    assert_begins_with_examples("redquorum --help", 2).await;
 }
 
 #[tokio::test]
