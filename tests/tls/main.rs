@@ -7,6 +7,7 @@
 extern crate redquorum_test_support as support;
 
 mod blocked_dials;
+mod remedies;
 #[path = "../../docs/samples/tls.rs"]
 mod sample;
 

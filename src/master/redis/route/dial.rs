@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Endpoint;
 use super::budget::{Budget, Outcome};
-use super::first_contact::IF_NO_TLS;
+use super::first_contact::LATE_TLS;
 use super::timeouts::ConnectionTimeouts;
 use crate::master::Fault;
 use crate::runtime::mutex::lock;
@@ -53,7 +53,7 @@ impl Dial {
         let may_lack_tls = has_tcp && self.is_first_contact && uses_tls;
         let message = self
             .timeouts
-            .describe_late_step(may_lack_tls.then_some(IF_NO_TLS));
+            .describe_late_step(may_lack_tls.then_some(LATE_TLS));
         if has_tcp {
             (self.on_late)(Fault::unreachable(&*message));
             if let Ok(result) = timeout_at(self.began + LONGEST_DIAL, step).await {

@@ -2,7 +2,8 @@
 //! never logged in. The URL's scheme or port is then the likely cause.
 //!
 //! The client never tries the other scheme to find out, because that could send a password without
-//! TLS. So the remedies are conditional.
+//! TLS. So the remedies are conditional. None advises dropping TLS, because a TLS server that is
+//! stalled or full looks like a server without TLS.
 
 use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
 
@@ -12,7 +13,7 @@ use crate::master::redis::wire::faults::io_error;
 
 /// The remedy for a late TLS dial. A server without TLS never answers the handshake, because the
 /// bytes look like an unfinished command.
-pub(super) const IF_NO_TLS: &str = "if the server has no TLS at this port, use redis://";
+pub(super) const LATE_TLS: &str = "unless the server is stalled, check that this is its TLS port";
 
 pub(super) fn explain(error: &RedisError, uses_tls: bool) -> Option<String> {
     let kind = io_error(error).map(std::io::Error::kind);
@@ -20,8 +21,8 @@ pub(super) fn explain(error: &RedisError, uses_tls: bool) -> Option<String> {
         Some(BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof) => (
             "the server closed the connection at once",
             if uses_tls {
-                "if it demands a client certificate, set tls-cert-file and tls-key-file; \
-                 if it has no TLS at this port, use redis://"
+                "it may be at maxclients, or be a proxy whose server is down; \
+                 if it demands a client certificate, set tls-cert-file and tls-key-file"
             } else {
                 "if it expects TLS, use rediss://; if it is a proxy such as twemproxy, \
                  use the server behind it"

@@ -11,7 +11,10 @@ pub(super) fn explain(text: &str) -> Option<&'static str> {
         return Some("it is a variable or placeholder that was not replaced; give its value");
     }
     if text.starts_with("redis-cli") || text.starts_with("valkey-cli") {
-        return Some("it is a command line; give only the URL: redis://:password@host:port");
+        return Some(
+            "it is a command line; give only the URL: redis://:password@host:port, \
+             or rediss:// for --tls",
+        );
     }
     match text.split_once("://") {
         Some((scheme, rest)) => explain_with_scheme(scheme, rest),
@@ -40,7 +43,7 @@ fn explain_with_scheme(scheme: &str, rest: &str) -> Option<&'static str> {
         .split_once("://")
         .is_some_and(|(next, _)| is_known(next))
     {
-        Some("it has two schemes; remove the first")
+        Some("it has two schemes; keep only one, which is rediss:// for TLS")
     } else if is_ipv6(host) || host.rsplit_once(':').is_some_and(|(ip, _)| is_ipv6(ip)) {
         Some("an IPv6 address needs brackets: redis://[::1]:6379")
     } else {

@@ -15,7 +15,8 @@ const EXPECTED: &str = "expected redis://[[user]:password@]host[:port][/db]";
 impl Route {
     pub(crate) fn parse(url: &str) -> Result<Self, InvalidUrl> {
         let url = url.trim();
-        let client = open_client(url).map_err(|reason| InvalidUrl::new(url, reason))?;
+        let client =
+            open_client(url).map_err(|reason| InvalidUrl::new(url, keep_tls(url, reason)))?;
         Ok(Self::new(client))
     }
 
@@ -110,6 +111,17 @@ fn open_client(url: &str) -> Result<Client, String> {
         }
     }
     Client::open(info).map_err(unreadable)
+}
+
+/// If `url` asks for TLS, gives the examples in `reason` TLS too, because users copy them.
+fn keep_tls(url: &str, reason: String) -> String {
+    let url = url.to_ascii_lowercase();
+    let asks_for_tls = url.starts_with("rediss") || url.starts_with("valkeys");
+    if asks_for_tls && !reason.contains("rediss://") {
+        reason.replace("redis://", "rediss://")
+    } else {
+        reason
+    }
 }
 
 /// Finds the mistakes that parsing would hide, or would report without their cause.

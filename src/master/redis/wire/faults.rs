@@ -12,12 +12,13 @@ use super::tls_features::rustls_trusts_system;
 use crate::master::{Diagnosis, Fault, Mistake};
 use crate::runtime::limit;
 
-const NO_PASSWORD: &str = "the server needs a password (write the URL as redis://:password@host)";
+const NO_PASSWORD: &str =
+    "the server needs a password (in the URL, write :password@ before the host)";
 const WRONG_PASSWORD: &str =
     "the user name or password is wrong, or the user is disabled (WRONGPASS)";
 const LOGIN_FAILED: &str = "authentication failed (check the user name and the password)";
 const ONLY_USER: &str = "the server needs a password, and the login has a user name but no password \
-    (a colon goes before the password: redis://:password@host)";
+    (a colon goes before the password: write :password@ before the host)";
 const SPACE_IN_PASSWORD: &str = "white space before or after a password is part of it: remove it from \
     the password file, provider or URL";
 const VARIABLE_AS_PASSWORD: &str =
@@ -25,7 +26,7 @@ const VARIABLE_AS_PASSWORD: &str =
 
 const NO_SOCKET: &str =
     "the socket does not exist (check that the server runs, and has this path as its unixsocket)";
-const NO_TLS: &str = "the server has no TLS at this port: use redis://, or its TLS port";
+const NO_TLS: &str = "the server answered without TLS: check that this is its TLS port";
 
 /// The TLS alerts about a client's certificate, as rustls and OpenSSL name them.
 const CERTIFICATE_ALERTS: &[&str] = &[
