@@ -130,7 +130,7 @@ bench-regression: ## Compare with the last release (8 minutes); ARGS=--check fai
 	scripts/build-released --bench
 	cargo bench --locked -p redquorum-benches --bench regression -- $(ARGS) $(OUT_OPTION)
 
-bench-recovery: ## Measure how a fleet of clients recovers on a TLS server (20 minutes)
+bench-recovery: ## Measure how a fleet of clients recovers on a TLS server (30 minutes)
 	@scripts/need redis-server cc openssl
 	cargo bench --locked -p redquorum-benches --features tls --bench recovery -- $(ARGS) $(OUT_OPTION)
 

@@ -25,11 +25,16 @@ const REQUESTS_PER_SECOND: u32 = 300;
 /// A call that takes longer shows that the fleet has not recovered.
 const PROMPT: Duration = Duration::from_millis(250);
 
+/// How long a replica is away. Nearly all clients notice that, and check the address.
+const REPLICA_OUTAGE: Duration = Duration::from_secs(12);
+
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     ShortStalls,
     Stall,
     Reset,
+    ReplicaRestart,
+    ReplicaStalls,
 }
 
 #[tokio::main]
@@ -44,8 +49,17 @@ async fn main() -> ExitCode {
         ),
         ("stall", "the same: a stall of 2 s"),
         ("reset", "the same: all connections are reset"),
+        ("replica-restart", "the same: a replica is down for 12 s"),
+        (
+            "replica-stalls",
+            "the same: a replica stalls five times for 12 s",
+        ),
         ("stall-500", "500 clients, RSA 2048: a stall of 2 s"),
         ("reset-500", "the same: all connections are reset"),
+        (
+            "replica-restart-500",
+            "the same: a replica is down for 12 s",
+        ),
         ("stall-1000", "1 000 clients, RSA 2048: a stall of 2 s"),
         ("reset-1000", "the same: all connections are reset"),
     ];
@@ -54,6 +68,9 @@ async fn main() -> ExitCode {
             "short-stalls" => (Fault::ShortStalls, 200, "rsa:4096"),
             "stall" => (Fault::Stall, 200, "rsa:4096"),
             "reset" => (Fault::Reset, 200, "rsa:4096"),
+            "replica-restart" => (Fault::ReplicaRestart, 200, "rsa:4096"),
+            "replica-stalls" => (Fault::ReplicaStalls, 200, "rsa:4096"),
+            "replica-restart-500" => (Fault::ReplicaRestart, 500, "rsa:2048"),
             "stall-500" => (Fault::Stall, 500, "rsa:2048"),
             "reset-500" => (Fault::Reset, 500, "rsa:2048"),
             "stall-1000" => (Fault::Stall, 1_000, "rsa:2048"),
@@ -76,6 +93,10 @@ async fn measure(
     let url = authority
         .serve(&server, "here", &["tls-auth-clients", "no"])
         .await;
+    let mut replica = None;
+    if matches!(fault, Fault::ReplicaRestart | Fault::ReplicaStalls) {
+        replica.insert(Server::start().await).follow(&server).await;
+    }
     let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
     let bystander = server
         .client()
@@ -124,10 +145,15 @@ async fn measure(
     sleep(Duration::from_secs(2)).await;
 
     let dials_before = info(&bystander, "total_connections_received").await;
-    inject(fault, &mut server, &bystander).await;
+    let began = Instant::now();
+    match &mut replica {
+        Some(replica) => fail_replica(fault, replica, &server).await,
+        None => fail_primary(fault, &mut server, &bystander).await,
+    }
     let ended = Instant::now();
     sleep(length).await;
     let [locks_well, gets_well] = [&locks, &gets].map(|calls| calls.well_after(ended));
+    let slowest = gets.slowest_since(began);
     let lost = std::iter::from_fn(|| holders.try_join_next()).count();
     load.shutdown().await;
     holders.shutdown().await;
@@ -135,7 +161,13 @@ async fn measure(
 
     // The largest fleet shows what happens beyond the size that the manual advises.
     let has_bars = count < 1_000;
-    let is_short = fault == Fault::ShortStalls;
+    let is_harmless = !matches!(fault, Fault::Stall | Fault::Reset);
+    let most_dials = match fault {
+        Fault::ShortStalls => 0.0,
+        Fault::Stall | Fault::Reset => 1.5,
+        Fault::ReplicaRestart => 1.0,
+        Fault::ReplicaStalls => 5.0,
+    };
     let worst = |name: &str, unit, value: f64, bar: Option<f64>| {
         Reading::new(name, Worst(unit), Ok(value)).bar(bar.filter(|_| has_bars).map(Bar::Value))
     };
@@ -143,26 +175,46 @@ async fn measure(
         Reading::new("a connection's CPU time", Less("ms"), Ok(handshake * 1e3)),
         worst("locks are well after", "s", locks_well, Some(10.0)),
         worst("GET is well after", "s", gets_well, Some(10.0)),
+        worst("the slowest GET", "s", slowest.as_secs_f64(), None),
         worst("held locks lost", "locks", lost as f64, Some(0.0)),
         worst(
             "failed requests",
             "requests",
             locks.failures(),
-            is_short.then_some(0.0),
+            is_harmless.then_some(0.0),
         ),
         worst(
             "for each connection",
             "dials",
             dials / connections,
-            Some(if is_short { 0.0 } else { 1.5 }),
+            Some(most_dials),
         ),
     ]
 }
 
-async fn inject(fault: Fault, server: &mut Server, bystander: &MultiplexedConnection) {
+async fn fail_replica(fault: Fault, replica: &mut Server, primary: &Server) {
+    if fault == Fault::ReplicaRestart {
+        replica.kill();
+        sleep(REPLICA_OUTAGE).await;
+        replica.restart().await;
+        return replica.follow(primary).await;
+    }
+    for _ in 0..5 {
+        replica.stop();
+        sleep(REPLICA_OUTAGE).await;
+        replica.cont();
+        // Each client sees the replica again.
+        sleep(REPLICA_OUTAGE / 2).await;
+    }
+}
+
+async fn fail_primary(fault: Fault, server: &mut Server, bystander: &MultiplexedConnection) {
     let stalls: &[u64] = match fault {
         Fault::ShortStalls => &[300; 5],
         Fault::Stall => &[2_000],
+        Fault::ReplicaRestart | Fault::ReplicaStalls => {
+            unreachable!("it is a fault of the replica")
+        }
         Fault::Reset => {
             // The clients have subscribed to their wake-ups, and the bystander has not.
             let kill = redis::cmd("CLIENT").arg(&["KILL", "TYPE", "pubsub"]).take();
@@ -237,6 +289,13 @@ impl Calls {
             .iter()
             .filter(|call| call.has_failed || end(call) - call.began > PROMPT);
         (bad.map(end).fold(since, Instant::max) - since).as_secs_f64()
+    }
+
+    fn slowest_since(&self, since: Instant) -> Duration {
+        let calls = self.0.lock().unwrap();
+        let took = |call: &Call| call.ended.unwrap_or_else(Instant::now) - call.began;
+        let later = calls.iter().filter(|call| call.began >= since);
+        later.map(took).max().unwrap_or_default()
     }
 
     fn failures(&self) -> f64 {
