@@ -148,8 +148,13 @@ async fn admit_in_waves(masters: Arc<Masters>) {
             _ => size.div_ceil(2),
         }
         .min(LARGEST_WAVE);
+        let room = if is_crowd_at_work(&masters) {
+            0
+        } else {
+            room(&masters)
+        };
         // One request keeps trying in a hang, so that the outage is logged and the links dial.
-        let room = room(&masters).max(is_behind.into());
+        let room = room.max(is_behind.into());
         let woken = masters.gate.wake(size.min(room));
         if (woken == 0 || !is_behind) && masters.gate.try_open() {
             return;
@@ -166,10 +171,15 @@ async fn admit_in_waves(masters: Arc<Masters>) {
     }
 }
 
-/// Waits until less than half a wave is active, or until the active requests seem idle.
+/// Whether the next wave must wait, because half a wave is active and does not seem idle.
+fn is_crowd_at_work(masters: &Masters) -> bool {
+    is_crowded(masters, LARGEST_WAVE / 2) && !masters.active.are_idle()
+}
+
+/// Also returns if the active requests make no progress, and then marks them as idle.
 async fn until_crowd_has_thinned(masters: &Masters) {
     let (mut count, mut changed) = (masters.active.count(), Instant::now());
-    while is_crowded(masters, LARGEST_WAVE / 2) && !masters.active.are_idle() {
+    while is_crowd_at_work(masters) {
         sleep(ADMISSION_TICK).await;
         if count != masters.active.count() {
             (count, changed) = (masters.active.count(), Instant::now());

@@ -222,9 +222,8 @@ impl<K: Kind> Once<K> {
     /// Before it gives up, the client tries a new connection, unless the master timeout is below one
     /// second. That takes the wait to five or six seconds if the master's last replies took a second.
     ///
-    /// While 256 other jobs of this client wait for such a master, the request waits before it
-    /// takes its lock. It does not in the last second of `wait`, or if it has a
-    /// [`max_outage`](Request::max_outage) or a limited number of attempts.
+    /// While 1 024 other jobs of this client wait for such a master, a request with over a second to
+    /// spare waits before it takes its lock; see [`Overloaded`](crate::LockError::Overloaded).
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.request = self.request.wait(wait);
         self

@@ -60,8 +60,11 @@ fn locks_of_jobs_beside_a_hung_master(early: usize, wait: Wait) -> usize {
         sleep(ms(600)).await;
         jobs.extend((early..early + 300).map(spawn));
         let asked = now();
-        drop(redlock.lock("plain").await.unwrap());
-        assert!(now() - asked < ms(10), "other requests don't wait");
+        drop(redlock.lock("plain").try_once().await.unwrap());
+        assert!(
+            now() - asked < ms(10),
+            "a request without a wait goes ahead"
+        );
         join_all(jobs).await.iter().all(Result::is_ok)
     });
     sim.run_until(5);
@@ -76,13 +79,16 @@ fn locks_of_jobs_beside_a_hung_master(early: usize, wait: Wait) -> usize {
 /// Each job waits for the hung master with its lock held, and each held lock must be extended.
 #[test]
 fn new_jobs_take_no_locks_while_many_others_wait_for_a_hung_minority() {
-    assert_eq!(locks_of_jobs_beside_a_hung_master(256, Wait::Forever), 256);
+    assert_eq!(
+        locks_of_jobs_beside_a_hung_master(1_024, Wait::Forever),
+        1_024
+    );
     assert_eq!(locks_of_jobs_beside_a_hung_master(255, Wait::Forever), 555);
 }
 
 #[test]
 fn jobs_with_little_time_do_not_wait_for_those_before_them() {
     for wait in [Wait::No, ms(1_200).into()] {
-        assert_eq!(locks_of_jobs_beside_a_hung_master(256, wait), 556);
+        assert_eq!(locks_of_jobs_beside_a_hung_master(1_024, wait), 1_324);
     }
 }
