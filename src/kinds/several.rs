@@ -21,7 +21,7 @@ use crate::error::LockError;
 use crate::lease::LeaseState;
 use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::runtime::random;
-use crate::settings::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
+use crate::settings::timing::{LONGEST_TIE, OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
 use crate::waiting::progress::WaitProgress;
 use crate::waiting::{self, Failure, UndecidedRetries, admission, explain_refusal};
 
@@ -202,7 +202,10 @@ impl PartialLocks<'_> {
         let reply_timeouts = masters.all.iter().map(|master| master.reply_timeout());
         let longest = (3 * (reply_timeouts.max()? + *elapsed))
             .min(masters.long_timeout(terms.ttl().as_duration()));
-        let (began, longest) = *tie.get_or_insert((Instant::now(), longest));
+        let (began, first_estimate) = *tie.get_or_insert((Instant::now(), longest));
+        // The first refusal may have sat out a stall. A lock that is still busy after a few normal
+        // round trips has a holder, for which the request must not wait.
+        let longest = first_estimate.min(LONGEST_TIE + longest);
         let lasted = began.elapsed();
         let left = longest.saturating_sub(lasted);
         (index > 0 && !left.is_zero()).then(|| lasted.max(TIE_PAUSE).min(left))
