@@ -150,7 +150,7 @@ impl Plan {
         }
         let mut last = Failover::new(dice, route, kind, old, begins);
         if planted == Planted::NoDemotion && last.kind == Kind::Forced {
-            (last.demoted, last.resynced) = (NEVER, NEVER);
+            (last.abandoned, last.demoted, last.resynced) = (NEVER, NEVER, NEVER);
         }
         failovers.push(last);
         // Nothing else stops a primary that is cut off behind an endpoint.

@@ -106,7 +106,7 @@ pub(crate) enum Planted {
     RefusalMeansRan,
     /// Clients turn `survive_failover` off.
     NoMargin,
-    /// An old primary behind an endpoint is never demoted, and needs no replica.
+    /// An old primary behind an endpoint is never demoted, and shows no loss of a replica.
     NoDemotion,
     /// A sentinel that is cut off says that it hears the others, and its primary needs no replica.
     LyingSentinel,

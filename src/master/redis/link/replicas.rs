@@ -27,10 +27,14 @@ pub(super) async fn watch(link: &Link, session: &Session) -> ! {
     let mut polls = status.replicas.subscribe();
     let mut live = polls.borrow().live;
     let mut next_recheck = Instant::now();
+    let mut hangs = status.last_hang.subscribe();
+    let mut last_hang_ended = None;
     loop {
         tokio::select! {
             biased;
-            () = status.hang_ended.notified() => {
+            // Several commands may report the same hang.
+            () = hangs.wait_for(|began| began.is_some() && *began >= last_hang_ended).map(drop) => {
+                last_hang_ended = Some(Instant::now());
                 let found = count_after_hang(link, session, live).await;
                 if found.live < live {
                     status.address_checks.request();
@@ -55,8 +59,6 @@ async fn count_after_hang(link: &Link, session: &Session, expected: u64) -> Repl
     if found.listed < expected {
         return found;
     }
-    // Several commands may have reported this hang.
-    session.status.hang_ended.notified().now_or_never();
     sleep(REPLICA_SILENT_AFTER).await;
     count(link, session).await
 }
@@ -103,6 +105,6 @@ pub(super) fn check_after_handshake(
     if !has_taken_over && previous.is_none_or(|(_, before)| listed < before) {
         status.address_checks.request();
     } else {
-        status.hang_ended.notify_one();
+        status.record_hang(dial.began);
     }
 }

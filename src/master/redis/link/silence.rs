@@ -42,7 +42,7 @@ pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
         // Notifications may have been missed.
         link.owner.listener.on_all_changed();
         if since.elapsed() >= REDIAL_SILENT_AFTER {
-            session.status.hang_ended.notify_one();
+            session.status.record_hang(since);
         }
     }
 }

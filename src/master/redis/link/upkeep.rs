@@ -113,7 +113,7 @@ async fn watch_for_failover(link: &Link, session: &Session) -> Cause {
     // A new primary refuses writes, including its stamp, until its first replica has synced.
     let mut awaits_replica = session.status.lacks_stamp;
     loop {
-        let began = link.master_info.eligibility.clock.now();
+        let (began, slept_at) = (Instant::now(), link.master_info.eligibility.clock.now());
         sleep(CONFIRM_INTERVAL).await;
         let now = link.master_info.eligibility.clock.now();
         if session.is_confirmation_stale(now) {
@@ -137,9 +137,9 @@ async fn watch_for_failover(link: &Link, session: &Session) -> Cause {
             }
             session.confirm(now);
             // A pause of this process can hide a failover too, so the sleep counts.
-            let took = link.master_info.eligibility.clock.now().since(began);
+            let took = link.master_info.eligibility.clock.now().since(slept_at);
             if took >= CONFIRM_INTERVAL + REDIAL_SILENT_AFTER + link.reply_timeout() {
-                session.status.hang_ended.notify_one();
+                session.status.record_hang(began);
             }
             continue;
         };

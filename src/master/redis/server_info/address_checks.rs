@@ -48,6 +48,14 @@ impl Replicas {
     }
 }
 
+impl ServerStatus {
+    /// Records that the server answers again, after a hang that began at this time.
+    pub(crate) fn record_hang(&self, began: Instant) {
+        self.last_hang
+            .send_modify(|last| *last = Some(began).max(*last));
+    }
+}
+
 impl MasterInfo {
     /// Records that a dial which began at `dialled` has reached this server.
     pub(crate) fn record_at_address(&self, server: &ServerStatus, dialled: Instant) {

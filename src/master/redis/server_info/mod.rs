@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, cmd, from_redis_value};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::address_checks::AddressChecks;
@@ -65,8 +65,8 @@ pub(crate) struct ServerStatus {
     /// How long a replaced primary may keep granting locks. `None` if the master can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
     pub(crate) replicas: watch::Sender<Replicas>,
-    /// Notified when the server answers again after a hang.
-    pub(crate) hang_ended: Notify,
+    /// When the latest hang began from which the connection has recovered.
+    pub(crate) last_hang: watch::Sender<Option<Instant>>,
     /// The requests for an address check that concern only this connection.
     pub(crate) address_checks: AddressChecks,
     pub(crate) is_cluster_node: bool,
@@ -278,7 +278,8 @@ impl MasterInfo {
             _ if info.is_sentinel => Some(Fault::Unusable {
                 cause: "it is a sentinel".into(),
                 remedy: "configure it under `sentinel`; in a config file: \
-                    sentinel = [{ master = \"redis://NAME-OF-THE-GROUP\", sentinels = [\"redis://host:port\"] }]",
+                    sentinel = [{ master = \"redis://NAME-OF-THE-GROUP\", sentinels = [\"redis://host:port\"] }] \
+                    (for TLS, write rediss://)",
             }),
             _ if info.is_replica => Some(Fault::Replica),
             Ok(()) => None,
@@ -313,7 +314,7 @@ impl MasterInfo {
             replication: info.replication(),
             overlaps,
             replicas: watch::Sender::new(Replicas::default().updated(&info, Duration::ZERO)),
-            hang_ended: Notify::new(),
+            last_hang: watch::Sender::new(None),
             address_checks: AddressChecks::default(),
             is_cluster_node: info.is_cluster_node,
             ignores_other_types: info.ignores_other_types,

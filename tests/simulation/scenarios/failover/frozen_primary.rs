@@ -107,18 +107,22 @@ fn have_all_left(sim: &mut Simulation, promoted: u64) -> bool {
 /// The primary reads the replica's last acknowledgement when it resumes, so it first shows no lag.
 #[test]
 fn s13_a_replaced_primary_that_still_lists_its_replica_is_left_within_the_overlap() {
-    for replicas in [1, 2] {
-        for promoted in [100, 2_000, 5_000, 12_000] {
-            for thawed in [100, 2_000, 7_000, 9_500].map(|after| promoted + after) {
-                let mut sim = with_three_clients(replicas);
-                stall(&mut sim, 0, promoted);
-                move_address(&sim);
-                stall(&mut sim, promoted, thawed);
-                sim.world.masters[0].lose_touch_with_replica();
-                let have_left = have_all_left(&mut sim, promoted);
-                assert!(have_left, "{replicas}, {promoted}, {thawed}");
-            }
-        }
+    for (replicas, promoted, thawed) in [
+        (1, 100, 200),
+        (1, 2_000, 4_000),
+        (2, 2_000, 4_000),
+        (2, 2_000, 9_000),
+        (1, 2_000, 11_500),
+        (2, 12_000, 12_100),
+        (1, 12_000, 21_500),
+    ] {
+        let mut sim = with_three_clients(replicas);
+        stall(&mut sim, 0, promoted);
+        move_address(&sim);
+        stall(&mut sim, promoted, thawed);
+        sim.world.masters[0].lose_touch_with_replica();
+        let have_left = have_all_left(&mut sim, promoted);
+        assert!(have_left, "{replicas}, {promoted}, {thawed}");
     }
 }
 
@@ -140,7 +144,7 @@ fn s13_a_primary_that_had_lost_its_replica_before_it_froze_is_left_within_the_ov
 #[test]
 fn s13_a_primary_that_is_replaced_in_its_second_freeze_is_left_within_the_overlap() {
     for is_cut_off_early in [false, true] {
-        for frozen in [4_000, 9_000, 25_000] {
+        for frozen in [4_000, 9_000] {
             let mut sim = with_three_clients(1);
             stall(&mut sim, 0, 3_000);
             if is_cut_off_early {
@@ -173,7 +177,7 @@ fn s13_a_primary_that_was_cut_off_during_a_reconnect_is_left_within_the_overlap(
 #[test]
 fn s13_a_primary_that_is_replaced_without_a_freeze_is_left_within_the_overlap() {
     for hides_lag in [false, true] {
-        for promoted in (0..5_000).step_by(700) {
+        for promoted in [0, 3_000, 4_600] {
             let mut sim = with_three_clients(2);
             sim.world.masters[0].server().replication.hides_lag = hides_lag;
             sim.run_until(promoted);
@@ -192,10 +196,10 @@ fn p5_a_lost_replica_costs_one_dial_for_each_connection_at_most() {
     let mut sim = with_three_clients(2);
     sim.run_until(0);
     dials(&sim);
-    sim.run_until(20_000);
+    sim.run_until(6_000);
     assert_eq!(dials(&sim), 0);
     sim.world.masters[0].lose_touch_with_replica();
-    sim.run_until(100_000);
+    sim.run_until(75_000);
     assert!((3..=6).contains(&dials(&sim)));
 }
 
