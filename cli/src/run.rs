@@ -38,8 +38,9 @@ pub struct Run {
     wait: Option<Duration>,
     /// Exit with 75 at once if the lock is held, but wait for masters that are away.
     ///
-    /// That wait lasts for --wait, by default 15s, or longer if the masters can fail over. Then the
-    /// command exits with 69. In contrast, --wait 0s gives up at once in an outage too.
+    /// That wait lasts for --wait, by default 15s, or longer for a failover or for the quarantine
+    /// after a restart. Then the command exits with 69. In contrast, --wait 0s gives up at once in
+    /// an outage too.
     #[arg(long, short, aliases = ["nb", "nonblocking"])]
     nonblock: bool,
     /// Exit with N wherever the command itself would exit with 75.

@@ -1,7 +1,7 @@
 //! A held lock, from its grant to its end. A *lease* is the time in which the holder may rely on
 //! the lock. Start with [`LeaseState`] in `state.rs`. The guard, each `LeaseHandle` and the
 //! [monitor], which does the lock's background work, share that state. Tags such as S11 and P3 name
-//! rules in `docs/safety.md`.
+//! rules in `docs/specification.md`.
 //!
 //! **Who ends a lease.** Normally the owner does, by a release, by dropping the guard, or by
 //! `detach`. Every end goes through [`LeaseState::end`], whose first caller decides the reason that

@@ -6,7 +6,7 @@
 //! local queue, its *head*, *joins* the master's queue for all the tasks. Both queues are hints
 //! (S19): they decide who tries when, never who holds the lock.
 //!
-//! Tags such as S11 and P3 name rules in `docs/safety.md`.
+//! Tags such as S11 and P3 name rules in `docs/specification.md`.
 //!
 //! | file | what it has |
 //! |---|---|
