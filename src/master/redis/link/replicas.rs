@@ -22,7 +22,7 @@ use crate::settings::timing::{ADDRESS_CHECK_SPREAD, ADDRESS_RECHECK_PAUSE, REPLI
 pub(super) async fn watch(link: &Link, session: &Session) -> ! {
     let status = &session.status;
     if link.discovery.is_some() || status.overlaps.is_none() {
-        return pending().await;
+        pending::<()>().await;
     }
     let mut polls = status.replicas.subscribe();
     let mut live = polls.borrow().live;
