@@ -24,19 +24,18 @@ pub(super) async fn watch(link: &Link, session: &Session) -> ! {
     if link.discovery.is_some() || status.overlaps.is_none() {
         pending::<()>().await;
     }
-    let mut polls = status.replicas.subscribe();
-    let mut live = polls.borrow().live;
     let mut next_recheck = Instant::now();
     let mut hangs = status.last_hang.subscribe();
     let mut last_hang_ended = None;
     loop {
+        let known = status.replicas.borrow().clone();
         tokio::select! {
             biased;
             // Several commands may report the same hang.
             () = hangs.wait_for(|began| began.is_some() && *began >= last_hang_ended).map(drop) => {
                 last_hang_ended = Some(Instant::now());
-                let found = count_after_hang(link, session, live).await;
-                if found.live < live {
+                let found = count_after_hang(link, session, known.live).await;
+                if found.lack_one_of(&known) {
                     status.address_checks.request();
                 } else if found.live < found.most && next_recheck <= Instant::now() {
                     // A replica that was lost earlier may have been promoted only now.
@@ -44,11 +43,8 @@ pub(super) async fn watch(link: &Link, session: &Session) -> ! {
                     status.address_checks.request();
                 }
             }
-            _ = polls.changed() => if polls.borrow().live < live {
-                check_unless_replica_returns(link, session, live).await;
-            },
+            () = review_next_poll(link, session, &known) => {}
         }
-        live = polls.borrow_and_update().live;
     }
 }
 
@@ -63,12 +59,18 @@ async fn count_after_hang(link: &Link, session: &Session, expected: u64) -> Repl
     count(link, session).await
 }
 
-/// Requests a check after a random pause. None is needed if the replica is back by then, or if
-/// another connection of this `Redlock` has meanwhile found the same server at the address.
-async fn check_unless_replica_returns(link: &Link, session: &Session, expected: u64) {
+/// If the next periodic `INFO` lacks a replica, requests a check after a random pause. None is needed
+/// if the replica is back by then, or if another connection of this `Redlock` has meanwhile found the
+/// same server at the address.
+async fn review_next_poll(link: &Link, session: &Session, known: &Replicas) {
+    let mut polls = session.status.replicas.subscribe();
+    polls.changed().await.expect("the session has the sender");
+    if !polls.borrow().lack_one_of(known) {
+        return;
+    }
     let noticed = Instant::now();
     sleep(ADDRESS_CHECK_SPREAD.mul_f64(random::fraction())).await;
-    if count(link, session).await.live < expected
+    if count(link, session).await.lack_one_of(known)
         && !link.master_info.was_at_address(&session.status, noticed)
     {
         session.status.address_checks.request();
@@ -82,11 +84,12 @@ async fn count(link: &Link, session: &Session) -> Replicas {
         .is_unchanged(&session.connection, &session.status);
     // `upkeep.rs` makes the same poll, and acts on a changed server or a broken connection.
     let _ = link.await_reply(polling).await;
-    *session.status.replicas.borrow()
+    session.status.replicas.borrow().clone()
 }
 
 /// Treats a slow handshake as a hang, during which the address may have moved. `previous` has the
 /// term and the highest number of replicas that the link's last connection saw, if there was one.
+/// That number still counts if the server is the same.
 pub(super) fn check_after_handshake(
     link: &Link,
     session: &Session,
@@ -94,11 +97,16 @@ pub(super) fn check_after_handshake(
     previous: Option<(Term, u64)>,
 ) {
     let status = &session.status;
+    let term = session.server_term();
+    if let Some((_, most)) = previous.filter(|(before, _)| before.is_same(term)) {
+        status
+            .replicas
+            .send_modify(|replicas| replicas.most = replicas.most.max(most));
+    }
     if dial.began.elapsed() < link.timeouts.connect || status.overlaps.is_none() {
         return;
     }
     // A primary that has just taken over has fewer replicas too, but must be spared more dials.
-    let term = session.server_term();
     let has_taken_over = term.is_in_overlap(link.master_info.eligibility.clock.now())
         || term.is_continued() && previous.is_some_and(|(before, _)| !before.is_same(term));
     let listed = status.replicas.borrow().listed;

@@ -24,27 +24,37 @@ impl AddressChecks {
     }
 }
 
-/// How many replicas a primary has, according to its latest `INFO`.
-#[derive(Clone, Copy, Default)]
+/// The replicas of a primary, according to its latest `INFO`.
+#[derive(Clone, Default)]
 pub(crate) struct Replicas {
     /// This includes a replica that is cut off, until `repl-timeout` has passed.
     pub(crate) listed: u64,
     /// Those that have acknowledged lately. If the server shows no lag, all listed ones count.
     pub(crate) live: u64,
-    /// The most that this connection has seen listed.
+    live_addresses: Vec<String>,
+    /// The most that the link has seen listed by this server.
     pub(crate) most: u64,
 }
 
 impl Replicas {
     /// `took` is how long the reply took. A server that is late reads acknowledgements late too.
-    pub(super) fn updated(self, info: &Info, took: Duration) -> Self {
+    pub(super) fn updated(&self, info: &Info, took: Duration) -> Self {
         let limit = (REPLICA_SILENT_AFTER + took).as_secs();
-        let silent = info.replica_lags.iter().filter(|lag| **lag >= limit);
+        let lines = info.replica_lines.iter();
+        let (live, silent): (Vec<_>, Vec<_>) =
+            lines.partition(|line| line.lag.is_none_or(|lag| lag < limit));
         Self {
             listed: info.replicas,
-            live: info.replicas.saturating_sub(silent.count() as u64),
+            live: info.replicas.saturating_sub(silent.len() as u64),
+            live_addresses: live.iter().map(|line| line.address.clone()).collect(),
             most: self.most.max(info.replicas),
         }
+    }
+
+    /// Whether a replica that was live `before` no longer is, even if another has taken its place.
+    pub(crate) fn lack_one_of(&self, before: &Self) -> bool {
+        let is_gone = |address| !self.live_addresses.contains(address);
+        self.live < before.live || before.live_addresses.iter().any(is_gone)
     }
 }
 

@@ -81,10 +81,30 @@ pub(crate) struct Info {
     /// `maxmemory` is 0, so the eviction policy has no effect.
     pub(super) has_no_memory_limit: bool,
     pub(super) replicas: u64,
-    /// The seconds since each replica's last acknowledgement. Empty if the server does not show them.
-    pub(super) replica_lags: Vec<u64>,
+    /// The replicas for which the server shows a line of their own.
+    pub(super) replica_lines: Vec<ReplicaLine>,
     /// `min-replicas-to-write` is set.
     pub(super) needs_replicas: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ReplicaLine {
+    pub(super) address: String,
+    /// The seconds since its last acknowledgement, if the server shows them.
+    pub(super) lag: Option<u64>,
+}
+
+impl ReplicaLine {
+    fn parse(line: &str, has_lag_in_seconds: bool) -> Self {
+        let field = |name| {
+            let value = line.split(',').find_map(|field| field.strip_prefix(name));
+            value.unwrap_or_default()
+        };
+        Self {
+            address: format!("{}:{}", field("ip="), field("port=")),
+            lag: field("lag=").parse().ok().filter(|_| has_lag_in_seconds),
+        }
+    }
 }
 
 impl Info {
@@ -278,11 +298,9 @@ impl Info {
             never_evicts: policy == Some(&"noeviction"),
             has_no_memory_limit: number("maxmemory") == Some(0),
             replicas: number("connected_slaves").unwrap_or_default(),
-            replica_lags: fields
-                .iter()
-                .filter(|(name, _)| has_lag_in_seconds && name.starts_with("slave"))
-                .flat_map(|(_, replica)| replica.split(','))
-                .filter_map(|field| field.strip_prefix("lag=")?.parse().ok())
+            replica_lines: (0..)
+                .map_while(|number| fields.get(&*format!("slave{number}")))
+                .map(|line| ReplicaLine::parse(line, has_lag_in_seconds))
                 .collect(),
             needs_replicas: fields.contains_key("min_slaves_good_slaves"),
             eviction_policy: policy
@@ -310,15 +328,15 @@ mod tests {
         for (text, expected) in [
             (
                 "slave0:ip=::1,port=1,state=online,offset=9,lag=44",
-                &[44][..],
+                Some(44),
             ),
-            ("slave0:ip=a,port=1,offset=9,lag=1,type=replica", &[1]),
-            ("slave0:ip=a,port=1,state=online", &[]),
-            ("kvrocks_version:2\r\nslave0:ip=a,lag=44", &[]),
-            ("dragonfly_version:1\r\nslave0:ip=a,lag=44", &[]),
-            ("garnet_version:1\r\nslave0:ip=a,lag=44", &[]),
+            ("slave0:ip=a,port=1,offset=9,lag=1,type=replica", Some(1)),
+            ("slave0:ip=a,port=1,state=online", None),
+            ("kvrocks_version:2\r\nslave0:ip=a,lag=44", None),
+            ("dragonfly_version:1\r\nslave0:ip=a,lag=44", None),
+            ("garnet_version:1\r\nslave0:ip=a,lag=44", None),
         ] {
-            assert_eq!(Info::parse(text).replica_lags, expected, "{text}");
+            assert_eq!(Info::parse(text).replica_lines[0].lag, expected, "{text}");
         }
     }
 

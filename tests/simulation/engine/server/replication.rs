@@ -35,6 +35,8 @@ pub(crate) struct Replication {
     pub(crate) replicas: u32,
     /// When it last heard from each replica that has left without closing its connection.
     pub(crate) silent_replicas: Vec<Duration>,
+    /// The port of its first replica. The others have the next ones.
+    pub(crate) replica_port: usize,
     /// `INFO` has only the number of replicas, and no line for each.
     pub(crate) hides_lag: bool,
     /// A planted fault: it says that it is read-only.
@@ -52,6 +54,7 @@ impl Replication {
             is_writable: false,
             replicas: 0,
             silent_replicas: Vec::new(),
+            replica_port: 6379,
             hides_lag: false,
             hides_writable: false,
             hidden_lead: 0,
@@ -134,7 +137,8 @@ impl Server {
             u8::from(self.options.followed),
         );
         for (number, lag) in lags.iter().enumerate().filter(|_| !state.hides_lag) {
-            info += &format!("slave{number}:ip=replica,port=6379,state=online,lag={lag}\r\n");
+            let port = state.replica_port + number;
+            info += &format!("slave{number}:ip=replica,port={port},state=online,lag={lag}\r\n");
         }
         if state.is_replica {
             let is_read_only = !state.is_writable || state.hides_writable;

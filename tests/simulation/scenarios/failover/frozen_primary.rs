@@ -192,6 +192,28 @@ fn s13_a_primary_that_is_replaced_without_a_freeze_is_left_within_the_overlap() 
 }
 
 #[test]
+fn s13_a_replaced_primary_that_has_got_another_replica_is_left_within_the_overlap() {
+    let mut sim = with_three_clients(1);
+    stall(&mut sim, 0, 5_000);
+    move_address(&sim);
+    sim.world.masters[0].server().replication.replica_port += 1;
+    stall(&mut sim, 5_000, 5_500);
+    assert!(have_all_left(&mut sim, 5_000));
+}
+
+#[test]
+fn s13_a_lost_replica_is_remembered_through_a_reconnect() {
+    let mut sim = with_three_clients(1);
+    sim.run_until(1_000);
+    sim.world.masters[0].set_replicas(0);
+    sim.world.reset_connections(0);
+    stall(&mut sim, 3_000, 8_000);
+    move_address(&sim);
+    stall(&mut sim, 8_000, 8_500);
+    assert!(have_all_left(&mut sim, 8_000));
+}
+
+#[test]
 fn p5_a_lost_replica_costs_one_dial_for_each_connection_at_most() {
     let mut sim = with_three_clients(2);
     sim.run_until(0);
