@@ -113,6 +113,9 @@ pub enum LockError {
     /// behind, and while 1 024 other requests are in their attempts, as on a runtime whose work
     /// blocks. At most 2 048 automatic extensions run at a time, and further extensions start late,
     /// by half of their remaining lease at most.
+    ///
+    /// If the work under 1 024 locks blocks a runtime for about a TTL, leases still run out before
+    /// their work begins. Move such work to `spawn_blocking`, or make fewer requests at a time.
     #[error(
         "overloaded: {waiting} requests are queued, and this one found no room within {}; request or hold fewer locks at a time",
         Rounded(*waited)
