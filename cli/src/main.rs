@@ -38,7 +38,7 @@ use crate::resources::Shortage;
 use crate::run::Run;
 use crate::settings::Settings;
 
-/// The layout of `redquorum --help`. It leaves out the options, which each command's help lists.
+/// The layout of `redquorum --help`, which begins with examples.
 const HELP: &str = "\
 {about}
 
@@ -49,11 +49,7 @@ Examples:
 
 {usage-heading} {usage}
 
-Commands:
-{subcommands}
-
-`redquorum help COMMAND` lists a command's options, and `redquorum --version` prints the version.\
-{after-help}";
+{all-args}{after-help}";
 
 /// Run programs under distributed locks, held on a majority of independent Redis or Valkey masters.
 #[derive(Parser)]
