@@ -230,7 +230,7 @@ pub(crate) const ENDPOINT_OVERLAPS: Overlaps = Overlaps {
 /// A replica that has not acknowledged for this long may have left. It acknowledges once a second.
 pub(crate) const REPLICA_SILENT_AFTER: Duration = secs(2);
 
-/// Each connection checks its address at a random moment within this time after it has noticed that
+/// Each client checks its address at a random moment within this time after it has noticed that
 /// the primary lacks a replica.
 pub(crate) const ADDRESS_CHECK_SPREAD: Duration = secs(5);
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::future::join;
 use futures::stream::FuturesUnordered;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::master::Diagnosis;
 use crate::master::redis::link::Link;
@@ -28,20 +28,24 @@ pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled 
         return pending().await;
     }
     let checks = &link.master_info.address_checks;
-    let requested = || checks.requested() + session.status.address_checks.requested();
-    // A request for a check stays open until a dial that began after the request is answered.
-    let mut answered = checks.requested();
+    let connected = Instant::now();
+    let last_requested = || {
+        let for_all = checks.last_requested().filter(|time| *time >= connected);
+        for_all.max(session.status.address_checks.last_requested())
+    };
+    // When the last dial began that has found this server at the address.
+    let mut checked = None;
     let mut trials = FuturesUnordered::new();
     loop {
         tokio::select! {
             biased;
-            Some((requests, found)) = trials.next() => match found {
+            Some((began, found)) = trials.next() => match found {
                 Ok(Some(moved)) => {
                     // The master's other connections may have last checked before the move.
                     checks.request();
                     return moved;
                 }
-                Ok(None) => answered = answered.max(requests),
+                Ok(None) => checked = checked.max(Some(began)),
                 Err(Diagnosis { fault, .. }) => log!(
                     DEBUG,
                     master = text(link.route.address()),
@@ -49,11 +53,15 @@ pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled 
                     "its address could not be checked"
                 ),
             },
-            () = sleep(CONFIRM_INTERVAL / 2) => if requested() > answered
-                && let Some(dial) = link.begin_dial(&session.endpoint, Priority::Trial)
-            {
-                trials.push(join(ready(requested()), reach_another_server(link, session, dial)));
-            },
+            () = sleep(CONFIRM_INTERVAL / 2) => {
+                // A trial waits for another connection's dial, whose result then makes it needless.
+                checked = checked.max(link.master_info.last_at_address(&session.status));
+                if last_requested() > checked
+                    && let Some(dial) = link.begin_dial(&session.endpoint, Priority::Trial)
+                {
+                    trials.push(join(ready(dial.began), reach_another_server(link, session, dial)));
+                }
+            }
         }
     }
 }

@@ -16,8 +16,7 @@ use crate::core::Term;
 use crate::master::redis::route::Dial;
 use crate::master::redis::server_info::Replicas;
 use crate::master::redis::session::Session;
-use crate::runtime::random;
-use crate::settings::timing::{ADDRESS_CHECK_SPREAD, ADDRESS_RECHECK_PAUSE, REPLICA_SILENT_AFTER};
+use crate::settings::timing::{ADDRESS_RECHECK_PAUSE, REPLICA_SILENT_AFTER};
 
 pub(super) async fn watch(link: &Link, session: &Session) -> ! {
     let status = &session.status;
@@ -60,8 +59,7 @@ async fn count_after_hang(link: &Link, session: &Session, expected: u64) -> Repl
 }
 
 /// If the next periodic `INFO` lacks a replica, requests a check after a random pause. None is needed
-/// if the replica is back by then, or if another connection of this `Redlock` has meanwhile found the
-/// same server at the address.
+/// if the replica is back by then.
 async fn review_next_poll(link: &Link, session: &Session, known: &Replicas) {
     let mut polls = session.status.replicas.subscribe();
     polls.changed().await.expect("the session has the sender");
@@ -69,11 +67,9 @@ async fn review_next_poll(link: &Link, session: &Session, known: &Replicas) {
         return;
     }
     let noticed = Instant::now();
-    sleep(ADDRESS_CHECK_SPREAD.mul_f64(random::fraction())).await;
-    if count(link, session).await.lack_one_of(known)
-        && !link.master_info.was_at_address(&session.status, noticed)
-    {
-        session.status.address_checks.request();
+    sleep(link.master_info.address_check_pause()).await;
+    if count(link, session).await.lack_one_of(known) {
+        session.status.address_checks.request_as_of(noticed);
     }
 }
 

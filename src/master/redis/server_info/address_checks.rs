@@ -1,26 +1,32 @@
 //! What connections record in order to check whether the master's address has moved
 //! (`link/address.rs` and `link/replicas.rs`).
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::{Info, MasterInfo, ServerStatus};
 use crate::runtime::mutex::lock;
-use crate::settings::timing::REPLICA_SILENT_AFTER;
+use crate::runtime::per_process::Inherited;
+use crate::runtime::random;
+use crate::settings::timing::{ADDRESS_CHECK_SPREAD, REPLICA_SILENT_AFTER};
 
-/// Counts the requests to check a master's address.
+/// Requests to check a master's address. Any dial that begins after a request can answer it.
 #[derive(Default)]
-pub(crate) struct AddressChecks(AtomicU64);
+pub(crate) struct AddressChecks(Inherited<Option<Instant>>);
 
 impl AddressChecks {
     pub(crate) fn request(&self) {
-        self.0.fetch_add(1, Relaxed);
+        self.request_as_of(Instant::now());
     }
 
-    pub(crate) fn requested(&self) -> u64 {
-        self.0.load(Relaxed)
+    pub(crate) fn request_as_of(&self, time: Instant) {
+        let mut last = lock(&self.0);
+        *last = Some(time).max(*last);
+    }
+
+    pub(crate) fn last_requested(&self) -> Option<Instant> {
+        *lock(&self.0)
     }
 }
 
@@ -72,9 +78,16 @@ impl MasterInfo {
         *lock(&self.found_at_address) = server.generation.clone().zip(Some(dialled));
     }
 
-    /// Whether a check that began at `since` or later has reached this server.
-    pub(crate) fn was_at_address(&self, server: &ServerStatus, since: Instant) -> bool {
-        let found = lock(&self.found_at_address).clone();
-        found.is_some_and(|(found, dialled)| Some(found) == server.generation && dialled >= since)
+    /// When the last check by any connection began, if it has reached this server.
+    pub(crate) fn last_at_address(&self, server: &ServerStatus) -> Option<Instant> {
+        let (found, dialled) = lock(&self.found_at_address).clone()?;
+        (Some(found) == server.generation).then_some(dialled)
+    }
+
+    /// The random pause before a check that can wait. All connections use the same one. Otherwise
+    /// the shortest would count, and the checks of a fleet would crowd into the first seconds.
+    pub(crate) fn address_check_pause(&self) -> Duration {
+        *lock(&self.address_check_pause)
+            .get_or_insert_with(|| ADDRESS_CHECK_SPREAD.mul_f64(random::fraction()))
     }
 }

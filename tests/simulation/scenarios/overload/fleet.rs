@@ -37,7 +37,7 @@ enum Fault {
     StallAndLostReplica,
 }
 
-const FAULTS: [Fault; 9] = [
+const FAULTS: [Fault; 7] = [
     Fault::Stall,
     Fault::Reset,
     Fault::Restart,
@@ -45,8 +45,6 @@ const FAULTS: [Fault; 9] = [
     Fault::Failover(Route::Sentinel, failover_plan::Kind::Coordinated),
     Fault::Failover(Route::Endpoint, failover_plan::Kind::Coordinated),
     Fault::Start,
-    Fault::LostReplica,
-    Fault::StallAndLostReplica,
 ];
 
 /// Each client has two connections to each master.
@@ -177,8 +175,17 @@ fn p5_a_fleet_keeps_its_locks_if_all_hold_one_on_five_masters_and_behind_sentine
 fn p5_a_fleet_stays_well_if_its_primary_loses_a_replica() {
     let recovery = recover(setting(100, 1), HOLDERS, ms(20), Fault::LostReplica);
     assert_eq!(recovery.took, Duration::ZERO);
-    assert!(recovery.dials_per_connection <= 1.0);
+    assert!(recovery.dials_per_connection <= 0.5);
     assert_eq!(recovery.losses, [""; 0]);
+}
+
+/// One handshake for each client takes the server 4 s.
+#[test]
+fn p5_the_address_checks_of_a_fleet_cost_no_held_lock() {
+    for fault in [Fault::LostReplica, Fault::StallAndLostReplica] {
+        let recovery = recover(setting(100, 1), HOLDERS, ms(40), fault);
+        assert_eq!(recovery.losses, [""; 0]);
+    }
 }
 
 #[test]
@@ -218,6 +225,18 @@ fn p5_a_large_fleet_recovers_from_each_fault_with_dials_in_proportion() {
         let [small, large] =
             [200, 2_000].map(|clients| recover(setting(clients, 1), HOLDERS, ms(2), fault));
         assert!(large.dials_per_connection <= small.dials_per_connection + 0.5);
+    }
+}
+
+#[test]
+#[ignore = "needs an optimised build: make simulate-fleet"]
+fn p5_a_large_fleet_checks_its_address_with_dials_in_proportion() {
+    let recoveries = [Fault::LostReplica, Fault::StallAndLostReplica].map(|fault| {
+        [200, 2_000].map(|clients| recover(setting(clients, 1), HOLDERS, ms(2), fault))
+    });
+    for [small, large] in recoveries {
+        assert!(large.dials_per_connection <= small.dials_per_connection + 0.5);
+        assert_eq!([small.losses, large.losses].concat(), [""; 0]);
     }
 }
 
