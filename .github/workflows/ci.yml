@@ -35,6 +35,8 @@ jobs:
       matrix:
         command:
           - cargo test --locked
+          # S7 and some diagnoses rely on undocumented behaviour of the redis crate.
+          - cargo update && make test ALL=1
           - cargo install --locked cargo-nextest && cargo nextest run --locked
           - scripts/check-licences advisories
           - make check-install
@@ -43,7 +45,8 @@ jobs:
           - make test-long
           - make test-servers
           - make model
-          - make simulate SEEDS=10000 && make simulate SEEDS=1000 FROM=1000000
+          - make simulate SEEDS=10000
+          - make simulate SEEDS=1000 FROM=1000000
           - make simulate-fleet
           - make chaos SECONDS=600
           - make mutants
