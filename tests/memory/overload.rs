@@ -5,7 +5,7 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use redquorum::{LockError, MemoryMaster, Redlock, Wait};
-use tokio::task::unconstrained;
+use tokio::task::{JoinSet, unconstrained};
 use tokio::time::sleep;
 
 use crate::helpers::*;
@@ -98,6 +98,24 @@ async fn a_dead_master_does_not_count_as_the_fastest() {
     masters[1].stall();
     let _requests = parked(&redlock, 3_000);
     assert_eq!(masters[2].executed(), 1_024);
+}
+
+#[tokio::test(start_paused = true)]
+async fn twenty_thousand_jobs_are_served_although_a_master_fails() {
+    for (kind, is_killed) in [(Kind::Once, false), (Kind::OnceUntilSuccess, true)] {
+        let (masters, redlock) = masters_and_client::<3>();
+        delay(&masters, &[1, 1, 1]);
+        let calls = (0..20_000).map(|number| kind.call(&redlock, &number.to_string()));
+        let mut results = JoinSet::from_iter(calls.map(|call| call.hold(ms(60_000), || ())));
+        while let Some(result) = results.join_next().await {
+            assert!(matches!(result, Ok(Ok(true))), "{kind:?}: {result:?}");
+            match results.len() {
+                15_000 if is_killed => masters[0].kill(),
+                15_000 => masters[0].stall(),
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Makes 5 000 requests at once, and polls none of them while it works under a lock, like a runtime

@@ -5,19 +5,10 @@ use std::time::Duration;
 use redquorum::{Redlock, Wait};
 use tokio::task::JoinSet;
 
-use crate::overload::assert_served;
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
 use crate::support::proxy::Flow;
 use crate::support::{builder, client, machine};
-
-#[tokio::test(flavor = "multi_thread")]
-async fn twenty_thousand_jobs_are_served() {
-    let _alone = machine::alone().await;
-    for kind in [Kind::Once, Kind::OnceUntilSuccess] {
-        assert_served(kind, 20_000).await;
-    }
-}
 
 /// Requests these jobs at once, and returns how many of them ran.
 async fn runs(redlock: &Redlock, jobs: std::ops::Range<usize>) -> usize {

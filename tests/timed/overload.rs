@@ -14,7 +14,7 @@ use crate::support::wait::LIMIT;
 
 /// So many requests at a time, for a lock each. One of three masters is killed or stopped when a
 /// part of them has been served.
-pub(super) async fn assert_served(kind: Kind, requests: usize) {
+async fn assert_served(kind: Kind, requests: usize) {
     let mut fleet = Fleet::start(3).await;
     let redlock = fleet.client().await;
     let size = if kind.is_permit() { 3 } else { 1 };
