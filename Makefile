@@ -15,7 +15,7 @@ help: ## List the targets
 
 demo: ## Run the demo on five local masters
 	@scripts/need redis-server cc
-	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run --locked -p redquorum-demo -- $(ARGS)
+	CARGO_INCREMENTAL=0 cargo run --locked --example demo -- $(ARGS)
 
 test: ## Run the quick tests on local masters; ALL=1 runs all suites
 	@scripts/need redis-server cc openssl $(if $(ALL),jq)

@@ -271,7 +271,7 @@ impl<K: Kind> Request<K> {
     /// [`HoldError`], such as `tonic::Status` or axum's `StatusCode`:
     ///
     /// ```no_run
-    /// # use axum::http::StatusCode;
+    /// # #[allow(non_camel_case_types)] enum StatusCode { CONFLICT, SERVICE_UNAVAILABLE }
     /// # async fn charge() -> Result<String, StatusCode> { Ok(String::new()) }
     /// async fn pay(redlock: redquorum::Redlock) -> Result<String, StatusCode> {
     ///     match redlock.lock("order:7").hold_spawned(async |_lease| charge().await).await {

@@ -9,12 +9,8 @@
 #[macro_use]
 extern crate redquorum_test_support as support;
 
-#[path = "../../docs/samples/guarded_put.rs"]
-mod guarded_put;
 #[path = "../../docs/samples/guarded_set.rs"]
 mod guarded_set;
-#[path = "../../docs/samples/guarded_update.rs"]
-mod guarded_update;
 
 mod acl;
 mod acquire;

@@ -13,7 +13,7 @@ use std::process::Command;
 
 /// A program that `scripts/build-hosts` has built.
 pub(crate) fn host(name: &str) -> Command {
-    let programs = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/hosts/bin");
+    let programs = Path::new(crate::ROOT).join("target/hosts/bin");
     let path = programs.join(name);
     assert!(path.exists(), "first run `scripts/build-hosts`");
     let mut command = Command::new(path);

@@ -1,5 +1,5 @@
 //! Work that runs under a lock.
 
-mod frameworks;
+mod boxed_errors;
 pub(crate) mod run_and_hold;
 mod spawned;

@@ -14,9 +14,11 @@ const CONFIG: &str = include_str!("../../../../examples/monitoring/prometheus.ym
 pub(super) const RULES: &str = include_str!("../../../../examples/monitoring/rules.yml");
 
 pub(super) fn tool(name: &str) -> Command {
-    let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/prometheus");
+    let tools = Path::new(crate::ROOT).join("target/tools/prometheus");
     assert!(tools.exists(), "first run `scripts/install-prometheus`");
-    Command::new(tools.join(name))
+    let mut command = Command::new(tools.join(name));
+    command.current_dir(crate::ROOT);
+    command
 }
 
 pub(super) fn address(port: &Port) -> String {

@@ -4,13 +4,19 @@
 //!
 //! Masters are killed or stopped meanwhile. No order may be charged twice or confirmed without a
 //! charge, no two leaders may work at once, and a job must be taken over but not repeated.
-#![cfg(feature = "testing")]
 
 #[macro_use]
 extern crate redquorum_test_support as support;
 
+#[path = "../../docs/samples/guarded_put.rs"]
+mod guarded_put;
+#[path = "../../docs/samples/guarded_update.rs"]
+mod guarded_update;
+
 mod basic;
 mod checkout;
+mod fencing;
+mod frameworks;
 mod helpers;
 mod hosts;
 mod job;
@@ -20,3 +26,5 @@ mod tested;
 mod textbook;
 
 use helpers::{masters, program, provider};
+
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");

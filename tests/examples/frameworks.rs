@@ -1,6 +1,5 @@
 //! Ten sections, written as users of axum, tonic, thiserror and anyhow write them. Those that don't
-//! compile are in `tests/mistakes/`, and their remedies are here. So are the ways to get at a
-//! boxed error.
+//! compile are in `tests/mistakes/`, and their remedies are here.
 
 use anyhow::Context;
 use axum::extract::{Path, State};
@@ -8,11 +7,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use redquorum::{HoldError, LeaseHandle, MemoryMaster, Redlock, Wait};
-use tokio::time::timeout;
 use tonic::{Code, Request, Status};
 
-use super::run_and_hold::request;
-use crate::helpers::{masters, ms, redlock};
 use crate::support::time::SECOND;
 
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +42,7 @@ async fn axum_with_own_error(
     Path(text): Path<String>,
 ) -> Result<String, ShopError> {
     let selling = redlock.lock("a").run_spawned(async move |lease| {
-        lease.reserve(ms(1_000)).await?;
+        lease.reserve(SECOND).await?;
         Ok(load(&text).await?.to_string())
     });
     selling.await
@@ -164,7 +160,7 @@ fn axum_accepts_the_handlers() {
 
 #[tokio::test(start_paused = true)]
 async fn each_section_returns_its_value_its_error_or_that_the_lock_is_busy() {
-    let builder = Redlock::builder().memory_masters(&masters::<1>());
+    let builder = Redlock::builder().memory_masters([&MemoryMaster::new("m1")]);
     let redlock = builder.wait(Wait::No).connect().await.unwrap();
     for (text, is_busy, status, code) in [
         ("7", false, StatusCode::OK, Code::Ok),
@@ -207,42 +203,4 @@ async fn each_section_returns_its_value_its_error_or_that_the_lock_is_busy() {
         ];
         assert_eq!(values, [(code == Code::Ok).then_some(7); 5]);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_advised_downcasts_find_each_error() {
-    use redquorum::{HoldError, LockError};
-
-    let redlock = redlock(&masters::<3>());
-    let _holder = redlock.lock("busy").auto_extend().await.unwrap();
-    for (name, expected) in [("busy", (true, false)), ("", (false, true))] {
-        let guard = anyhow::Error::from(redlock.lock(name).await.unwrap_err());
-        let error = guard.downcast_ref::<LockError>().unwrap();
-        assert_eq!((error.is_busy(), error.is_permanent()), expected);
-
-        let run = redlock
-            .lock(name)
-            .run(async |_| anyhow::Ok(1_u64))
-            .await
-            .unwrap_err();
-        let error = run.downcast_ref::<HoldError>().unwrap();
-        assert_eq!((error.is_busy(), error.is_permanent()), expected);
-
-        let hold = anyhow::Error::from(redlock.lock(name).hold(async |_| 1_u64).await.unwrap_err());
-        let error = hold.downcast_ref::<HoldError<u64>>().unwrap();
-        assert_eq!((error.is_busy(), error.is_permanent()), expected);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn two_question_marks_give_the_locks_error_and_the_sections() {
-    async fn run(masters: &[MemoryMaster]) -> Result<u8, Box<dyn std::error::Error + Send + Sync>> {
-        let seven = request(masters).hold(|_| async { "7".parse::<u8>() });
-        Ok(seven.await??)
-    }
-    let masters = masters::<3>();
-    assert_eq!(run(&masters).await.unwrap(), 7);
-    masters.iter().for_each(MemoryMaster::cut_off);
-    let refused = timeout(60 * SECOND, run(&masters)).await.unwrap();
-    assert!(refused.unwrap_err().to_string().contains("can't lock"));
 }
