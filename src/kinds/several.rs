@@ -23,7 +23,7 @@ use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::runtime::random;
 use crate::settings::timing::{LONGEST_TIE, OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
 use crate::waiting::progress::WaitProgress;
-use crate::waiting::{self, Failure, UndecidedRetries, admission, explain_refusal};
+use crate::waiting::{self, Failure, UndecidedRetries, Verdict, admission, explain_refusal};
 
 /// Acquires all `locks`, which must not be empty. Returns the leases in the order of `locks`.
 pub(crate) async fn acquire(
@@ -112,14 +112,18 @@ impl PartialLocks<'_> {
                 None => batch_size = MAX_CONCURRENT_ROUNDS.min(2 * batch_size),
                 // A `try_once` request never queues. It retries only in a tie with another request,
                 // or if the attempt decided nothing, as after a broken connection.
-                Some((index, Some(error))) if progress.limits.never_queues() => {
-                    match self.pause_before_tie_retry(index, &error, &mut tie) {
-                        Some(pause) => sleep(pause).await,
-                        None if undecided
-                            .back_off_if_undecided(self.locks[index], &error, progress)
-                            .await => {}
-                        None => return Err((index, error.into())),
-                    }
+                Some((index, Some(mut error))) if progress.limits.never_queues() => {
+                    let lock = self.locks[index];
+                    let pause = match self.pause_before_tie_retry(index, &error, &mut tie) {
+                        Some(pause) => pause,
+                        None => match undecided.verdict(lock, &mut error, progress).await {
+                            Verdict::Undecided => {
+                                undecided.jittered_backoff(lock, &error, progress)
+                            }
+                            _ => return Err((index, error.into())),
+                        },
+                    };
+                    sleep(pause).await;
                 }
                 Some((index, refused)) => {
                     if refused.is_some() {

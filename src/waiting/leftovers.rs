@@ -14,8 +14,9 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 use super::progress::WaitProgress;
+use super::verdict::{Doubt, Evidence, Verdict, judge, report_as_away};
 use crate::coordinator::Masters;
-use crate::core::{MasterSet, Vote, fnv1a};
+use crate::core::{MasterSet, fnv1a};
 use crate::error::LockError;
 use crate::master::Fault;
 use crate::master::read::{Content, Query};
@@ -25,32 +26,23 @@ use crate::round::read::Reading;
 /// How many of its latest tokens a request remembers: those of a quarter of an hour of retries.
 const REMEMBERED_TOKENS: usize = 16_384;
 
-/// Why a refusal may not be due to a holder.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Doubt {
-    #[default]
-    None,
-    /// There was a fault, but a read has since shown none of the request's tokens.
-    Checked,
-    /// There was a fault, or a token that no quorum showed.
-    Unchecked,
-    /// The votes were still split when the time for undecided attempts ended.
-    Tied,
-}
-
 /// The keys and tokens that one request has sent.
 #[derive(Default)]
-pub(super) struct Leftovers {
+pub(super) struct SentTokens {
     keys: BTreeSet<Arc<[u8]>>,
     token_hashes: VecDeque<u64>,
     /// How many of the tokens belong to the latest try.
     sent_in_try: usize,
-    pub(super) doubt: Doubt,
+    doubt: Doubt,
 }
 
-impl Leftovers {
-    pub(super) fn begin_try(&mut self) {
+impl SentTokens {
+    /// Begins the next try, after this verdict on the last one.
+    pub(super) fn begin_try(&mut self, verdict: Verdict) {
         self.sent_in_try = 0;
+        if verdict == Verdict::Away {
+            self.doubt = Doubt::Unchecked;
+        }
     }
 
     pub(super) fn record_sent(&mut self, claim: &Claim) {
@@ -64,9 +56,9 @@ impl Leftovers {
 
     /// A fault that lasts, such as one dead master, does not undo a check. The request would
     /// otherwise never believe a refusal.
-    pub(super) fn record_doubt(&mut self, doubt: Doubt) {
-        if self.doubt == Doubt::None || doubt == Doubt::Tied {
-            self.doubt = doubt;
+    pub(super) fn record_doubt(&mut self) {
+        if self.doubt == Doubt::None {
+            self.doubt = Doubt::Unchecked;
         }
     }
 }
@@ -75,45 +67,34 @@ fn hash(token: &str) -> u64 {
     fnv1a(token.as_bytes())
 }
 
-/// What follows a failed try.
-pub(super) enum Next {
-    /// The request fails with this error.
-    Fail(LockError),
-    /// The request tries again at once.
-    TryAgain,
-    /// The request goes on as after an outage, with this error.
-    Wait(LockError),
-}
-
-/// Decides whether `refused` stands. The request must have released all its locks.
-pub(super) async fn review(refused: LockError, progress: &WaitProgress) -> Next {
-    let doubt = progress.with_leftovers(|leftovers| leftovers.doubt);
-    let faults = match (doubt, refused.report()) {
-        (Doubt::None, _) | (_, None) => return Next::Fail(refused),
-        (Doubt::Tied, Some(report)) => {
-            let votes = report.masters().iter().enumerate();
-            let refusers = votes.filter(|(_, master)| master.vote == Some(Vote::No));
-            Vec::from_iter(refusers.map(|(master, _)| (master, Fault::Leftover)))
-        }
-        _ => find_own_tokens(progress).await,
+/// Returns the last verdict on a failed try. The request must have released all its locks.
+pub(super) async fn verdict(refused: &mut LockError, progress: &WaitProgress) -> Verdict {
+    let patience = progress.limits.patience;
+    let doubt = progress.with_sent_tokens(|sent| sent.doubt);
+    let faults = match judge(refused, Evidence::GivingUp(doubt), patience) {
+        Verdict::Ask(_) => find_own_tokens(progress).await,
+        verdict => return verdict,
     };
-    progress.with_leftovers(|leftovers| leftovers.doubt = Doubt::Checked);
-    if !faults.is_empty() {
-        Next::Wait(into_no_quorum(refused, faults))
-    } else if doubt == Doubt::Checked {
-        Next::Fail(refused)
+    progress.with_sent_tokens(|sent| sent.doubt = Doubt::Checked);
+    let evidence = if faults.is_empty() {
+        Evidence::NoOwnToken(doubt)
     } else {
-        Next::TryAgain
+        Evidence::MayBeOwnToken
+    };
+    let verdict = judge(refused, evidence, patience);
+    if verdict == Verdict::Away {
+        report_as_away(refused, faults);
     }
+    verdict
 }
 
 /// Reads all keys of the request, and returns the masters that have one of its tokens. Without a
 /// quorum of answers, it also returns the masters that have not answered.
 async fn find_own_tokens(progress: &WaitProgress) -> Vec<(usize, Fault)> {
     let masters = &progress.masters();
-    let keys = progress.with_leftovers(|leftovers| Vec::from_iter(leftovers.keys.clone()));
+    let keys = progress.with_sent_tokens(|sent| Vec::from_iter(sent.keys.clone()));
     let after = progress.round_timeout(masters, masters.settings.ttl);
-    let (own, of_earlier_tries) = progress.with_leftovers(|sent| {
+    let (own, of_earlier_tries) = progress.with_sent_tokens(|sent| {
         let newest_first = || sent.token_hashes.iter().rev().copied();
         let earlier = newest_first().skip(sent.sent_in_try);
         (newest_first().collect(), earlier.collect())
@@ -169,26 +150,4 @@ fn masters_with(token_hashes: &BTreeSet<u64>, reading: &Reading<'_>) -> MasterSe
     };
     let answered = reading.masters_with_only(|_| true);
     answered.without(reading.masters_with_only(is_clean))
-}
-
-fn into_no_quorum(refused: LockError, faults: Vec<(usize, Fault)>) -> LockError {
-    let LockError::Taken {
-        resource,
-        needed,
-        elapsed,
-        mut report,
-        ..
-    } = refused
-    else {
-        return refused;
-    };
-    for (master, fault) in faults {
-        report.set_fault(master, fault);
-    }
-    LockError::NoQuorum {
-        resource,
-        needed,
-        elapsed,
-        report,
-    }
 }

@@ -7,6 +7,17 @@ use crate::error::InvalidRequest;
 use crate::runtime::random;
 use crate::settings::{Retry, Wait};
 
+/// What a request waits for. The table in `mod.rs` shows the difference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Patience {
+    /// For a holder, and through an outage.
+    Waits,
+    /// Through an outage, but not for a holder.
+    FailsIfBusy,
+    /// For neither, because the wait is zero.
+    TriesOnce,
+}
+
 /// The options of a request that limit its wait.
 pub(crate) struct WaitLimits {
     /// How long the request may wait. `None` for the default wait, which is longer if masters can
@@ -15,8 +26,7 @@ pub(crate) struct WaitLimits {
     pub(super) max_attempts: Option<u32>,
     /// The request gives up once its attempts have found no quorum for this long.
     pub(super) max_outage: Option<Duration>,
-    /// The request never waits for a holder, but uses its wait to outlast outages.
-    pub(super) fails_if_busy: bool,
+    pub(super) patience: Patience,
     /// The user has set both the number of attempts and the backoff. Such a request is called
     /// *paced*; see `paced.rs`.
     pub(super) is_paced: bool,
@@ -34,7 +44,11 @@ impl WaitLimits {
             wait,
             max_attempts: retry.attempts,
             max_outage,
-            fails_if_busy: fail_if_busy && !is_zero(wait),
+            patience: match wait {
+                Some(Wait::No | Wait::For(Duration::ZERO)) => Patience::TriesOnce,
+                _ if fail_if_busy => Patience::FailsIfBusy,
+                _ => Patience::Waits,
+            },
             is_paced: retry.is_paced(),
             backoff: retry.backoff()?,
         })
@@ -42,18 +56,17 @@ impl WaitLimits {
 
     /// Whether the request does not wait for a holder.
     pub(crate) fn is_immediate(&self) -> bool {
-        self.has_no_wait() || self.fails_if_busy
+        self.patience != Patience::Waits
     }
 
-    /// Whether the request waits neither for a holder nor through an outage.
-    pub(super) fn has_no_wait(&self) -> bool {
-        is_zero(self.wait)
+    pub(super) fn fails_if_busy(&self) -> bool {
+        self.patience == Patience::FailsIfBusy
     }
 
     /// Whether the request stays out of all queues, and gives up as soon as it finds the lock busy.
     /// It may still repeat an attempt that did not show whether the lock is free (`undecided.rs`).
     pub(crate) fn never_queues(&self) -> bool {
-        self.wait == Some(Wait::No) || self.fails_if_busy
+        self.wait == Some(Wait::No) || self.fails_if_busy()
     }
 
     /// Whether the number of attempts is limited.
@@ -71,8 +84,4 @@ impl WaitLimits {
     pub(super) fn jittered_backoff(&self, earlier_failures: u32) -> Duration {
         self.backoff.delay(earlier_failures, random::number())
     }
-}
-
-fn is_zero(wait: Option<Wait>) -> bool {
-    matches!(wait, Some(Wait::No | Wait::For(Duration::ZERO)))
 }

@@ -1,6 +1,16 @@
 //! Decides when a request makes its attempts. [`acquire`] makes the first attempt, and
 //! [`retry_until_acquired`] is the retry loop for every kind of lock.
 //!
+//! Each failed attempt gets a [`Verdict`]: the lock is *busy*, the masters are *away*, or the attempt
+//! is *undecided*, as after a split vote that nobody has won. Within its limits, a request then does
+//! this:
+//!
+//! | request | busy | away | undecided |
+//! |---|---|---|---|
+//! | one that waits | queues | backs off | does not find out, and goes by the votes |
+//! | `fail_if_busy` | fails | releases all its locks, and backs off | tries again soon |
+//! | `try_once` | fails | fails | tries again soon |
+//!
 //! A refused request waits in two queues: the *local queue* of this process's tasks
 //! (`coordinator/local_queue.rs`), and the queue of processes on one master. The first task of the
 //! local queue, its *head*, *joins* the master's queue for all the tasks. Both queues are hints
@@ -10,15 +20,15 @@
 //!
 //! | file | what it has |
 //! |---|---|
+//! | `verdict.rs` | the pure function that gives the verdict |
+//! | `recount.rs`, `undecided.rs`, `leftovers.rs` | find the evidence that it asks for: before the attempt's key is released, after that, and once the request has released all its locks |
 //! | `admission.rs` | delays attempts while the masters or the client are overloaded |
+//! | `turn.rs` | the wait between two attempts, in the queues or in a backoff |
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
-//! | `undecided.rs` | retries of a request that does not wait for a holder |
-//! | `recount.rs` | waits for late replies, to tell a busy lock from an outage |
 //! | `restart.rs` | starts a request again that has given its locks up, or has met an outage with `fail_if_busy` |
-//! | `leftovers.rs` | keeps a `fail_if_busy` request from taking the key of a failed attempt for a holder |
 //! | `outage.rs` | lets a request with a `max_outage` notice an outage, and give up |
 //! | `marker.rs` | lets a `once` request stop waiting if its job has run |
 //! | `limits.rs` | how long and how often a request may try |
@@ -35,21 +45,23 @@ pub(crate) mod progress;
 mod recount;
 mod restart;
 mod steps;
+mod turn;
 mod undecided;
+mod verdict;
 mod waiter;
 
 use std::sync::Arc;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep;
 
 pub(crate) use self::limits::WaitLimits;
 use self::progress::WaitProgress;
 pub(crate) use self::recount::classify_refusal;
 pub(crate) use self::restart::Failure;
 pub(crate) use self::undecided::UndecidedRetries;
+pub(crate) use self::verdict::Verdict;
 use self::waiter::Waiter;
 pub(crate) use crate::coordinator::local_queue::Access;
-use crate::coordinator::lock_status::RefusalKind;
 use crate::core::Vote;
 use crate::error::LockError;
 use crate::lease::LeaseState;
@@ -153,31 +165,6 @@ pub(crate) async fn acquire<C: Contender>(
 /// Redlock's retry loop: waits and tries again, until the request has the lock or reaches its
 /// limits. `refused` is the error of the previous attempt, whose keys are already being released.
 ///
-/// Redlock retries after a random delay, so that rivals don't keep splitting the votes. Here the
-/// delay depends on whether a master can tell the waiter when to try:
-///
-/// - **Woken by a queue**, the usual case when the lock is taken. The waiter joins a queue on one
-///   master, and sleeps until the release wakes it. If that master says that the lock is free and
-///   nobody is ahead, it tries at once. No jitter is drawn: a release wakes only the first process,
-///   and the same master breaks ties. In case a wake-up is lost or the holder dies, the waiter also
-///   polls that master, about once a second.
-/// - **Jittered backoff**, in `Waiter::back_off`, when no queue can help. That is so if the attempt
-///   failed for a reason other than a holder (such as no quorum), or if no master keeps a queue for
-///   this client. It is also so after three attempts in a row have failed although the queue's
-///   master had reported the lock free.
-/// - **Both**, if the user has set the number of attempts and the backoff (a *paced* request). It
-///   tries after each jittered backoff unless others are ahead, and earlier if it is woken and
-///   finds the lock free.
-///
-/// A holder that uses another library wakes nobody. The waiter then asks the queue's master to
-/// report changes of the key (`CLIENT TRACKING`), or else polls that master after each jittered
-/// backoff. [`WaitLimits::jittered_backoff`] draws all these delays, except the one in step 1
-/// below.
-///
-/// Of the tasks of one process, only the head of the local queue does all this. The other tasks
-/// sleep until their turn, except to use up a limited number of attempts, to check for an outage,
-/// or to make their last attempt.
-///
 /// Thousands of requests may sleep in this future. To keep the future small, the work between two
 /// sleeps is boxed, and the large arguments are borrowed.
 pub(crate) async fn retry_until_acquired<C: Contender>(
@@ -187,172 +174,39 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     progress: &WaitProgress,
 ) -> Result<Arc<LeaseState>, LockError> {
     let Target { masters, key, .. } = contender.target();
-    let access = contender.access();
-    let mut waiter = Waiter::new(masters, key, access);
-    let mut arrival = None;
+    let mut waiter = Waiter::new(masters, key, contender.access());
     let mut undecided = UndecidedRetries::default();
-    // If the user has set the attempts and the backoff, the request uses up only one attempt in
-    // each backoff, or *pause* (`paced.rs`). A request for several locks can get one lock during a
-    // pause, and then come here because the next lock is busy. Discard that refusal, so that the
-    // same pause goes on and no attempt is used up.
-    if let Some(pause) = progress.pause()
-        && Instant::now() < pause.ends
-        && !progress.limits.never_queues()
-    {
-        refused.take_if(|error| error.is_busy());
-    }
+    paced::continue_pause(refused, progress);
     loop {
-        // 1. A request that does not wait for a holder retries only if its attempt decided nothing,
-        //    as in a split vote. It sleeps for a random time first.
-        if let Some(error) = &*refused
-            && UndecidedRetries::may_be_undecided(error, progress)
-        {
-            let has_backed_off =
-                Box::pin(undecided.back_off_if_undecided(contender, error, progress)).await;
-            if has_backed_off {
-                match Box::pin(attempt_again(contender, Trigger::First, place, progress)).await {
-                    Ok(won) => return Ok(won),
-                    Err(error) => *refused = Some(error),
-                }
-                continue;
-            }
-        }
-
-        // 2. Give up if the time or the attempts are used up, or if waiting can't help. For
-        //    example, waiting can't help if the key holds an application's data, so check the key
-        //    first. A `fail_if_busy` request leaves this loop after any refusal. In an outage,
-        //    `run_with_restarts` starts it again.
-        if let Some(error) = refused.take_if(|_| progress.limits.fails_if_busy) {
-            return Err(error);
-        }
-        if let Some(error) = &*refused
-            && !progress.left().is_zero()
-            && waiter.take_due_key_check(error)
-        {
-            Box::pin(check_key_is_a_lock(contender, progress, refused)).await;
-        }
-        let refusal_kind = refused.as_ref().and_then(kind_of_refusal);
-        if let Some(error) = refused.take() {
-            waiter.record_refusal(&error);
-            record_refusal_and_check_limits(error, place.as_ref(), progress)?;
-        }
-
-        // 3. If the user has set the attempts and the backoff, and the masters answered with an
-        //    error, sleep for the whole backoff (`pause`). Leave the local queue meanwhile, so as
-        //    not to hold up other tasks.
-        if let Some(pause) = progress.pause().filter(|pause| pause.ignores_wake_ups) {
-            if let Some(place) = place.take() {
-                place.forgo_turn();
-            }
-            sleep(progress.left().min(pause.ends - Instant::now())).await;
-        }
-
-        // 4. Enter the local queue. A request that had left it returns to its old position.
-        let queued = place.get_or_insert_with(|| Place::enter(masters, key, access, arrival).0);
-        arrival = Some(queued.arrival());
-        if let Some(refusal_kind) = refusal_kind {
-            queued.with_queue(|queue| queue.record_refusal(refusal_kind));
-        }
-        progress.record_queued();
-
-        // 5. Sleep until the next attempt is due. Normally a queue wakes the request when the lock
-        //    is released. If no queue can help, the request sleeps for a jittered backoff instead.
-        let next_attempt = async {
-            let trigger = match progress.pause() {
-                Some(pause) => {
-                    let pausing =
-                        paced::until_next_attempt(pause, contender, &mut waiter, queued, progress);
-                    Box::pin(pausing).await
-                }
-                None => waiter.until_next_attempt(queued, progress).await,
-            };
-            // A retry that finds no room goes ahead, so that its error names the masters' faults.
-            let _ = admission::enter(masters, progress).await;
-            trigger
-        };
-        let (trigger, _slot) = tokio::select! {
-            biased;
-            // The end of the wait triggers a last attempt, so that the error is up to date.
-            trigger = timeout(progress.left(), next_attempt) => {
-                let slot = masters.local_queues.attempt_throttle.acquire_slot().await;
-                (trigger.unwrap_or(Trigger::Retry), slot)
-            }
-            // A request with a `max_outage` also makes attempts to check for an outage. These
-            // attempts take no slot of `attempt_throttle`, which limits concurrent attempts. In an
-            // outage, all slots may be held by attempts that are timing out.
-            () = progress.outage().until_check_is_due(queued) => (Trigger::Retry, None),
+        // 1. The verdict on the last attempt. A request that has made none is behind other waiters.
+        let verdict = match refused {
+            Some(error) => undecided.verdict(contender, error, progress).await,
+            None => Verdict::Busy,
         };
 
-        // 6. Try again.
-        match Box::pin(attempt_again(contender, trigger, place, progress)).await {
-            Ok(won) => return Ok(won),
+        // 2. Back off, wait in the queues, or give up.
+        let (trigger, _slot) = match (verdict, &*refused) {
+            (Verdict::Undecided, Some(error)) => {
+                sleep(undecided.jittered_backoff(contender, error, progress)).await;
+                (Trigger::First, None)
+            }
+            // It releases its other locks first. If the masters are away, `restart.rs` backs off.
+            (_, Some(_)) if progress.limits.fails_if_busy() => {
+                return Err(refused.take().expect("it was matched"));
+            }
+            // The waiter queues for a busy lock, and backs off if the masters are away. It fails if
+            // its wait is over, as that of `try_once` is from the start.
+            _ => turn::wait(contender, &mut waiter, place, refused, progress).await?,
+        };
+
+        // 3. Try again.
+        match Box::pin(contender.attempt(trigger, place, progress)).await {
+            Ok(won) => {
+                progress.record_granted();
+                return Ok(won);
+            }
             Err(error) => *refused = Some(error),
         }
-    }
-}
-
-/// Makes one attempt for the retry loop, and records a success in `progress`. A success shows that
-/// a quorum works, so it resets the outage timer that is compared with the request's `max_outage`.
-async fn attempt_again(
-    contender: &impl Contender,
-    trigger: Trigger,
-    place: &mut Option<Place>,
-    progress: &WaitProgress,
-) -> Result<Arc<LeaseState>, LockError> {
-    let won = contender.attempt(trigger, place, progress).await?;
-    progress.record_granted();
-    Ok(won)
-}
-
-/// Reads the key. If the key holds an application's data, which nobody will release, replaces
-/// `refused` with an error that says so.
-async fn check_key_is_a_lock(
-    contender: &impl Contender,
-    progress: &WaitProgress,
-    refused: &mut Option<LockError>,
-) {
-    let queues = &contender.target().masters.local_queues;
-    let _slot = queues.join_throttle.acquire_slot().await;
-    if let Some(error) = refused.take() {
-        *refused = Some(add_key_details_to_error(contender, false, progress, error).await);
-    }
-}
-
-/// Counts a refusal, and returns an error if the request must give up.
-///
-/// If that error is `NoQuorum`, tells the other tasks of the local queue about the outage. If the
-/// error is `WaitedTooLong`, tells them nothing: the last attempt may have lacked a quorum only
-/// because the end of the wait cut it short.
-fn record_refusal_and_check_limits(
-    refused: LockError,
-    place: Option<&Place>,
-    progress: &WaitProgress,
-) -> Result<(), LockError> {
-    let status = place.and_then(|place| place.with_queue(|queue| queue.status()));
-    let is_busy = refused.is_busy();
-    let counted = progress.record_refusal_with_status(refused, status.unwrap_or_default());
-    if let (Err(error), Some(place)) = (&counted, place) {
-        if matches!(error, LockError::NoQuorum { .. }) {
-            place.with_queue(|queue| queue.record_refusal(RefusalKind::NoQuorum));
-        }
-        // The request leaves because of a fault, which is no sign that other processes wait for the
-        // lock. `forgo_turn` records that, so that the next request may try at once.
-        if progress.limits.is_paced && !is_busy {
-            place.forgo_turn();
-        }
-    }
-    counted
-}
-
-/// What this refusal tells the other tasks of the local queue about the lock, if anything.
-fn kind_of_refusal(refused: &LockError) -> Option<RefusalKind> {
-    match refused {
-        LockError::Taken { report, needed, .. } if report.voters() >= *needed => {
-            Some(RefusalKind::Taken)
-        }
-        LockError::Taken { .. } => Some(RefusalKind::TakenOnSome),
-        LockError::NoQuorum { .. } => Some(RefusalKind::NoQuorum),
-        _ => None,
     }
 }
 

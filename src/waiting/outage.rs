@@ -34,25 +34,6 @@ impl OutageLimit {
         }
     }
 
-    /// An attempt that waits for silent masters until its validity is used up has found an outage too.
-    pub(super) fn classify(self, refused: LockError) -> LockError {
-        match refused {
-            LockError::ValidityUsedUp {
-                resource,
-                needed,
-                elapsed,
-                report,
-                ..
-            } if self.is_limited() && report.voters() < needed => LockError::NoQuorum {
-                resource,
-                needed,
-                elapsed,
-                report,
-            },
-            other => other,
-        }
-    }
-
     /// Records a refusal, and returns whether the request must give up. `min_time_until_quorum` is
     /// how long a quorum stays impossible, because restarted masters may not vote yet.
     pub(super) fn record_refusal(

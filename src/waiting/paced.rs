@@ -12,11 +12,12 @@
 
 use std::pin::pin;
 
-use tokio::time::{timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::progress::{PacedPause, WaitProgress};
 use super::waiter::Waiter;
 use super::{Access, Contender, Place, Trigger};
+use crate::error::LockError;
 use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
@@ -49,6 +50,17 @@ pub(super) async fn until_next_attempt(
             Some(next) => pause = next,
             None => return Trigger::Retry,
         }
+    }
+}
+
+/// A request for several locks can get one lock during a pause, and then find the next lock busy.
+/// Discards such a refusal, so that the same pause goes on and no attempt is used up.
+pub(super) fn continue_pause(refused: &mut Option<LockError>, progress: &WaitProgress) {
+    if let Some(pause) = progress.pause()
+        && Instant::now() < pause.ends
+        && !progress.limits.never_queues()
+    {
+        refused.take_if(|error| error.is_busy());
     }
 }
 

@@ -10,9 +10,10 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::leftovers::{Doubt, Leftovers};
-use super::limits::WaitLimits;
+use super::leftovers::SentTokens;
+use super::limits::{Patience, WaitLimits};
 use super::outage::OutageLimit;
+use super::verdict::{Verdict, report_as_away};
 use crate::coordinator::events::Event;
 use crate::coordinator::lock_status::LockStatus;
 use crate::coordinator::{Coordinator, Masters};
@@ -71,7 +72,7 @@ struct RetryState {
     /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
     last_busy_error: Option<Box<LockError>>,
     /// Only a `fail_if_busy` request has these.
-    leftovers: Option<Box<Leftovers>>,
+    sent_tokens: Option<Box<SentTokens>>,
 }
 
 /// The backoff between two attempts of a *paced* request, which is a request whose number of
@@ -102,20 +103,27 @@ impl WaitProgress {
 
     /// Records an attempt that has just been sent.
     pub(crate) fn record_sent(&self, claim: &Claim) {
-        if self.limits.fails_if_busy {
-            self.with_leftovers(|leftovers| leftovers.record_sent(claim));
+        if self.limits.fails_if_busy() {
+            self.with_sent_tokens(|sent| sent.record_sent(claim));
         }
     }
 
-    /// Records a reason why a `fail_if_busy` request must not simply believe its next refusal.
-    pub(super) fn record_doubt(&self, doubt: Doubt) {
-        if self.limits.fails_if_busy {
-            self.with_leftovers(|leftovers| leftovers.record_doubt(doubt));
+    /// Records that a `fail_if_busy` request must not simply believe its next refusal.
+    pub(super) fn record_doubt(&self) {
+        if self.limits.fails_if_busy() {
+            self.with_sent_tokens(SentTokens::record_doubt);
         }
     }
 
-    pub(super) fn with_leftovers<T>(&self, access: impl FnOnce(&mut Leftovers) -> T) -> T {
-        access(lock(&self.state).leftovers.get_or_insert_default())
+    /// Records that the request starts again, after this verdict.
+    pub(super) fn record_restart(&self, verdict: Verdict) {
+        if self.limits.fails_if_busy() {
+            self.with_sent_tokens(|sent| sent.begin_try(verdict));
+        }
+    }
+
+    pub(super) fn with_sent_tokens<T>(&self, access: impl FnOnce(&mut SentTokens) -> T) -> T {
+        access(lock(&self.state).sent_tokens.get_or_insert_default())
     }
 
     /// The connections of the runtime that polls the request.
@@ -132,10 +140,17 @@ impl WaitProgress {
     /// know about the lock, which can make the final error more exact.
     pub(super) fn record_refusal_with_status(
         &self,
-        refused: LockError,
+        mut refused: LockError,
         status: LockStatus,
     ) -> Result<(), LockError> {
-        let refused = lock(&self.state).outage.classify(refused);
+        // An attempt that waits for silent masters until its validity is used up counts towards
+        // `max_outage` too.
+        if let LockError::ValidityUsedUp { report, needed, .. } = &refused
+            && report.voters() < *needed
+            && self.limits.max_outage.is_some()
+        {
+            report_as_away(&mut refused, Vec::new());
+        }
         let min_time_until_quorum = match &refused {
             LockError::NoQuorum { report, needed, .. } => report.min_time_until_quorum(*needed),
             _ => Duration::ZERO,
@@ -225,7 +240,7 @@ impl WaitProgress {
         let overlap = &self.coordinator.settings.longest_overlap;
         // The overlap is the time in which an old primary may still grant locks after a failover.
         // So an overlap of zero means that no master can fail over.
-        if overlap.get().is_zero() && !self.limits.fails_if_busy {
+        if overlap.get().is_zero() && !self.limits.fails_if_busy() {
             return;
         }
         let default = overlap.default_wait();
@@ -267,7 +282,7 @@ impl WaitProgress {
     /// request without a wait gets [`Duration::MAX`] and not zero, because it still needs the
     /// replies to know whether the lock is free.
     pub(crate) fn attempt_timeout(&self) -> Duration {
-        if self.limits.has_no_wait() {
+        if self.limits.patience == Patience::TriesOnce {
             Duration::MAX
         } else {
             self.left()

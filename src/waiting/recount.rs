@@ -1,8 +1,8 @@
 //! Waits for late replies to a failed attempt, to tell a busy lock from an outage, and an outage
 //! from a missing permission.
 
-use super::leftovers::Doubt;
 use super::progress::WaitProgress;
+use super::verdict::{Evidence, Verdict, judge, report_as_away};
 use crate::error::LockError;
 use crate::master::Fault;
 use crate::round::claim::Claim;
@@ -17,7 +17,7 @@ pub(crate) async fn classify_refusal(
     mut refused: LockError,
     progress: &WaitProgress,
 ) -> LockError {
-    if needs_late_replies(&refused) {
+    if let Verdict::Ask(_) = judge(&refused, Evidence::FirstVotes, progress.limits.patience) {
         refused = Box::pin(recount(claim, refused, progress)).await;
     }
     let may_have_key = |fault: &Fault| !fault.did_nothing();
@@ -25,51 +25,18 @@ pub(crate) async fn classify_refusal(
         .report()
         .is_some_and(|report| report.has_fault(may_have_key))
     {
-        progress.record_doubt(Doubt::Unchecked);
+        progress.record_doubt();
     }
     refused
-}
-
-/// Whether masters that have not answered yet may change the meaning of this refusal.
-///
-/// A round ends as soon as no quorum can agree, without waiting for the other masters. So the error
-/// may say `Taken` after a single no, although all other masters are broken. Or it may blame a
-/// master that is down, although all the others lack a permission.
-fn needs_late_replies(refused: &LockError) -> bool {
-    match refused {
-        LockError::Taken { report, needed, .. } => report.voters() < *needed,
-        LockError::NoQuorum { report, .. } => {
-            let masters = || report.masters().iter();
-            masters().any(|master| master.fault.as_ref().is_some_and(Fault::is_permanent))
-                && masters().any(|master| master.vote.is_none())
-                && !refused.is_permanent()
-        }
-        _ => false,
-    }
 }
 
 /// Waits for more votes on the failed attempt, and updates the report in `refused`. `claim` holds
 /// that attempt's key and token, and collects the masters' replies. The wait normally ends at most
 /// one round timeout after the attempt was sent.
-///
-/// Turns `Taken` into `NoQuorum` if too few masters have voted. A master that has been silent for
-/// less than that timeout may just be slow, and so counts as a voter here. It does not for a
-/// `fail_if_busy` request, which can ask again.
 async fn recount(claim: &mut Claim, mut refused: LockError, progress: &WaitProgress) -> LockError {
     let limit = progress.round_timeout(claim.masters(), claim.ttl().as_duration());
-    let is_taken = refused.is_busy();
-    let (LockError::Taken {
-        resource,
-        needed,
-        report,
-        ..
-    }
-    | LockError::NoQuorum {
-        resource,
-        needed,
-        report,
-        ..
-    }) = &mut refused
+    let (LockError::Taken { needed, report, .. } | LockError::NoQuorum { needed, report, .. }) =
+        &mut refused
     else {
         return refused;
     };
@@ -101,17 +68,12 @@ async fn recount(claim: &mut Claim, mut refused: LockError, progress: &WaitProgr
     }
     *report = takes.explain_quarantine(takes.report(), ttl);
     report.token_hash = token_hash;
-    let is_transient = |fault: &Fault| {
-        !progress.limits.fails_if_busy && matches!(fault, Fault::Silent { since } if *since < limit)
-    };
-    if !is_taken || report.has_quorum_despite(needed, is_transient) {
-        refused
-    } else {
-        LockError::NoQuorum {
-            resource: resource.clone(),
-            needed,
-            elapsed: takes.elapsed(),
-            report: report.clone(),
-        }
+    let evidence = Evidence::LateVotes { timeout: limit };
+    if judge(&refused, evidence, progress.limits.patience) == Verdict::Away
+        && let LockError::Taken { elapsed, .. } = &mut refused
+    {
+        *elapsed = takes.elapsed();
+        report_as_away(&mut refused, Vec::new());
     }
+    refused
 }

@@ -2,8 +2,9 @@
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::leftovers::{self, Doubt, Leftovers, Next};
+use super::leftovers;
 use super::progress::WaitProgress;
+use super::verdict::Verdict;
 use crate::error::LockError;
 
 /// Why one try to acquire all locks of a request has failed, and whether the request may start
@@ -33,49 +34,44 @@ impl WaitProgress {
         F: Future<Output = Result<T, Failure>>,
     {
         loop {
-            if self.limits.fails_if_busy {
-                self.with_leftovers(Leftovers::begin_try);
-            }
-            let result = run().await;
-            let refused = match result {
+            let (refused, verdict) = match run().await {
                 Ok(held) => {
                     self.record_decided();
                     return Ok(held);
                 }
-                Err(Failure::Retry(error)) => error,
-                Err(Failure::Final(error)) if !self.limits.fails_if_busy => return Err(error),
-                Err(Failure::Final(error)) => match Box::pin(self.review(error)).await {
-                    Next::Fail(error) => return Err(error),
-                    Next::TryAgain => continue,
-                    Next::Wait(error) => error,
-                },
+                Err(Failure::Retry(error)) => (error, Verdict::Away),
+                Err(Failure::Final(error)) if !self.limits.fails_if_busy() => return Err(error),
+                Err(Failure::Final(mut error)) => {
+                    let verdict = Box::pin(leftovers::verdict(&mut error, self)).await;
+                    (error, verdict)
+                }
             };
-            self.record_refusal(refused)?;
-            if self.limits.fails_if_busy {
-                self.with_leftovers(|leftovers| leftovers.doubt = Doubt::Unchecked);
+            match verdict {
+                Verdict::Undecided => {}
+                Verdict::Away => {
+                    self.record_refusal(refused)?;
+                    Box::pin(self.back_off()).await;
+                }
+                _ => {
+                    if refused.is_busy() {
+                        self.record_decided();
+                    }
+                    return Err(refused);
+                }
             }
-            let delay = match self.pause() {
-                Some(pause) => pause.ends - Instant::now(),
-                None => self.retry_delay(),
-            };
-            sleep(delay.min(self.left())).await;
-            if self.limits.fails_if_busy && !self.limits.has_attempt_limit() {
-                Box::pin(self.until_turn_to_retry()).await;
-            }
+            self.record_restart(verdict);
         }
     }
 
-    /// Decides what follows a failed try of a `fail_if_busy` request.
-    async fn review(&self, error: LockError) -> Next {
-        let next = match error {
-            LockError::NoQuorum { .. } | LockError::ValidityUsedUp { .. } => Next::Wait(error),
-            LockError::Taken { .. } => leftovers::review(error, self).await,
-            _ => Next::Fail(error),
+    async fn back_off(&self) {
+        let delay = match self.pause() {
+            Some(pause) => pause.ends - Instant::now(),
+            None => self.retry_delay(),
         };
-        if matches!(&next, Next::Fail(error) if error.is_busy()) {
-            self.record_decided();
+        sleep(delay.min(self.left())).await;
+        if self.limits.fails_if_busy() && !self.limits.has_attempt_limit() {
+            self.until_turn_to_retry().await;
         }
-        next
     }
 
     /// Takes turns with the other `fail_if_busy` requests of this process, which have no queue that
@@ -90,7 +86,7 @@ impl WaitProgress {
 
     /// If this `fail_if_busy` request has outlasted an outage, lets the others retry at once.
     fn record_decided(&self) {
-        if self.limits.fails_if_busy && self.attempts() > 0 {
+        if self.limits.fails_if_busy() && self.attempts() > 0 {
             self.masters().local_queues.outage_retries.wake_all();
         }
     }

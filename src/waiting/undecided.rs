@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Contender;
-use super::leftovers::Doubt;
 use super::progress::WaitProgress;
+use super::verdict::{Evidence, Question, Verdict, judge, report_as_away};
 use crate::coordinator::Masters;
 use crate::core::{Backoff, Vote, fnv1a};
 use crate::error::LockError;
@@ -17,7 +17,7 @@ use crate::error::report::RoundReport;
 use crate::lease::target::Target;
 use crate::master::Fault;
 use crate::master::read::Query;
-use crate::round::read::{Copies, Reading, Verdict, View};
+use crate::round::read::{self, Copies, Reading, View};
 use crate::runtime::random;
 use crate::settings::timing::{LONGEST_TIE, SHORT_TIMEOUT, TIE_PAUSE};
 
@@ -32,42 +32,42 @@ pub(crate) struct UndecidedRetries {
 }
 
 impl UndecidedRetries {
-    /// Whether the request does not wait for a holder, and the attempt that ended with `refused`
-    /// may have failed although the lock is free. This is a quick check that sends nothing.
-    pub(crate) fn may_be_undecided(refused: &LockError, progress: &WaitProgress) -> bool {
-        progress.limits.is_immediate()
-            && match refused {
-                // Retry only if some masters granted the lock, but fewer than a quorum. A request
-                // without any grant can leave a split vote to its rivals: they retry, and one of
-                // them gets the lock. A connection that broke may have lost a grant.
-                LockError::Taken { report, needed, .. } => {
-                    let grants = report.count(Vote::Yes);
-                    let has_broken =
-                        report.has_fault(|fault| matches!(fault, Fault::Broken { .. }));
-                    grants < *needed && (grants > 0 || has_broken)
-                }
-                _ => refused.is_due_to(|fault| {
-                    matches!(fault, Fault::Broken { .. } | Fault::TimedOut { .. })
-                }),
+    /// Returns the verdict on a failed attempt, after finding any evidence that it needs.
+    pub(crate) async fn verdict(
+        &mut self,
+        contender: &impl Contender,
+        refused: &mut LockError,
+        progress: &WaitProgress,
+    ) -> Verdict {
+        let patience = progress.limits.patience;
+        let evidence = match judge(refused, Evidence::FinalVotes, patience) {
+            Verdict::Ask(question) => {
+                Box::pin(self.answer(question, contender, refused, progress)).await
             }
+            verdict => return verdict,
+        };
+        if evidence == Evidence::RivalStays {
+            progress.record_doubt();
+        }
+        let verdict = judge(refused, evidence, patience);
+        if let (Verdict::Away, LockError::Taken { report, .. }) = (verdict, &*refused) {
+            let votes = report.masters().iter().enumerate();
+            let refusers = votes.filter(|(_, master)| master.vote == Some(Vote::No));
+            let faults = refusers
+                .map(|(master, _)| (master, Fault::Leftover))
+                .collect();
+            report_as_away(refused, faults);
+        }
+        verdict
     }
 
-    /// Returns whether to try again, and if so sleeps for a random time first.
-    ///
-    /// Retries normally end one timeout (the round timeout, at most the TTL) after the first
-    /// refusal. There is one exception: an attempt that began within that timeout of the request's
-    /// start may be repeated later. Such an early attempt may have failed only because its
-    /// connections were already dead.
-    pub(crate) async fn back_off_if_undecided(
+    async fn answer(
         &mut self,
+        question: Question,
         contender: &impl Contender,
         refused: &LockError,
         progress: &WaitProgress,
-    ) -> bool {
-        let first_refused_at = *self.first_refused_at.get_or_insert_with(Instant::now);
-        let Target { masters, terms, .. } = contender.target();
-        let ttl = terms.ttl().as_duration();
-        let limit = progress.round_timeout(masters, ttl).min(ttl);
+    ) -> Evidence {
         let (LockError::Taken {
             report, elapsed, ..
         }
@@ -75,45 +75,55 @@ impl UndecidedRetries {
             report, elapsed, ..
         }) = refused
         else {
-            return false;
+            unreachable!("only these errors raise a question");
         };
+        let limit = time_for_retries(contender, progress);
+        let first_refused_at = self.first_refused_at.get_or_insert_with(Instant::now);
         let mut left = limit.saturating_sub(first_refused_at.elapsed());
+        // An attempt that began early in the request may be repeated even after the limit. It may
+        // have failed only because its connections were already dead.
         if progress.elapsed().saturating_sub(*elapsed) < limit {
             left = left.max(limit / 4);
         }
-        if !Self::may_be_undecided(refused, progress) {
-            return false;
-        } else if left.is_zero() {
-            progress.record_doubt(Doubt::Tied);
-            return false;
-        }
-        let (is_undecided, took) = if let LockError::NoQuorum { needed, .. } = refused {
-            let began = Instant::now() - *elapsed;
-            let may_succeed = may_reach_quorum_now(masters, report, *needed, began);
-            (may_succeed.await, Duration::ZERO)
+        if left.is_zero() {
+            Evidence::OutOfTime
+        } else if question == Question::Rivals {
+            let watching = watch_rivals(contender, report, *elapsed, left);
+            timeout(left, watching).await.unwrap_or(Evidence::OutOfTime)
         } else {
-            let may_succeed = may_succeed_after_split(contender, report, *elapsed, left, progress);
-            let may_succeed = timeout(left, may_succeed).await;
-            if may_succeed.is_err() {
-                progress.record_doubt(Doubt::Tied);
-            }
-            (may_succeed == Ok(true), *elapsed)
-        };
-        if is_undecided {
-            // Draw the delay from a range of at least twice the time that a split vote took. Rivals
-            // that retry within one round trip of each other would split the votes again. The range
-            // never exceeds a quarter of the time limit for retries.
-            let bound = Backoff::default()
-                .bound(self.attempts)
-                .max(2 * took)
-                .min(limit / 4);
-            self.attempts += 1;
-            if let Ok(backoff) = Backoff::new(bound, bound) {
-                sleep(backoff.delay(0, random::number())).await;
-            }
+            let began = Instant::now() - *elapsed;
+            let has_quorum = may_reach_quorum_now(&contender.target().masters, report, began).await;
+            Evidence::Connections { has_quorum }
         }
-        is_undecided
     }
+
+    /// Draws the delay before an undecided attempt is repeated.
+    ///
+    /// Its range is at least twice the time that a split vote took, because rivals that retry within
+    /// one round trip of each other would split the votes again. But the range never exceeds a
+    /// quarter of the time for retries.
+    pub(crate) fn jittered_backoff(
+        &mut self,
+        contender: &impl Contender,
+        refused: &LockError,
+        progress: &WaitProgress,
+    ) -> Duration {
+        let mut bound = Backoff::default().bound(self.attempts);
+        if let LockError::Taken { elapsed, .. } = refused {
+            bound = bound.max(2 * *elapsed);
+        }
+        bound = bound.min(time_for_retries(contender, progress) / 4);
+        self.attempts += 1;
+        Backoff::new(bound, bound)
+            .map_or(Duration::ZERO, |backoff| backoff.delay(0, random::number()))
+    }
+}
+
+/// For how long after the first refusal undecided attempts are repeated.
+fn time_for_retries(contender: &impl Contender, progress: &WaitProgress) -> Duration {
+    let Target { masters, terms, .. } = contender.target();
+    let ttl = terms.ttl().as_duration();
+    progress.round_timeout(masters, ttl).min(ttl)
 }
 
 /// Returns whether a quorum may vote in another attempt. `report` is from the last attempt, which
@@ -125,12 +135,8 @@ impl UndecidedRetries {
 ///
 /// If the quorum needs masters that are still connecting for the first time, waits for those
 /// connections. The connect timeout limits each step of connecting.
-async fn may_reach_quorum_now(
-    masters: &Masters,
-    report: &RoundReport,
-    needed: usize,
-    began: Instant,
-) -> bool {
+async fn may_reach_quorum_now(masters: &Masters, report: &RoundReport, began: Instant) -> bool {
+    let needed = masters.settings.quorum.needed();
     let latencies = report.masters().iter().map(|master| master.latency);
     let last_round_ended = latencies.max().flatten();
     let voters = |counts_connecting: bool| {
@@ -155,22 +161,15 @@ async fn may_reach_quorum_now(
     voters(false) >= needed
 }
 
-/// Returns whether another attempt may succeed after a split vote. Reads the key repeatedly to find
-/// out, because the rivals that split the votes soon release their keys. `took` is how long the
-/// failed attempt took, and `limit` is the time left for retries.
-///
-/// Returns `true` once the rivals' tokens are gone, or the key is free on a quorum. Returns `false`
-/// if somebody holds the lock, or if a token stays for longer than a rival needs to release it.
-/// Such a token is a leftover, or belongs to a holder whose other masters are unreachable. That
-/// holder will set its key again on the masters that lack it, and more attempts would only get in
-/// its way.
-async fn may_succeed_after_split(
+/// Reads the key repeatedly after a split vote, until one rival has won, or all have had the time to
+/// release their keys. `took` is how long the failed attempt took, and `limit` is the time left for
+/// retries.
+async fn watch_rivals(
     contender: &impl Contender,
     report: &RoundReport,
     took: Duration,
     limit: Duration,
-    progress: &WaitProgress,
-) -> bool {
+) -> Evidence {
     let target = contender.target();
     let began = Instant::now();
     let masters = &target.masters;
@@ -194,22 +193,23 @@ async fn may_succeed_after_split(
         reading.limit_short_timeout(usual_reply_time.min(limit / 4));
         reading.decide(Reading::is_decided).await;
         let Some(mut rivals) = rival_tokens(&reading, report.token_hash) else {
-            return false;
+            return Evidence::RivalHasWon;
         };
         rivals.retain(|token| {
             seen_in_every_read
                 .as_ref()
                 .is_none_or(|seen_in_every_read| seen_in_every_read.contains(token))
         });
-        let is_free = reading.views().any(|view| view.verdict() == Verdict::Free);
+        let is_free = reading
+            .views()
+            .any(|view| view.verdict() == read::Verdict::Free);
         if rivals.is_empty() || is_free {
-            return true;
+            return Evidence::RivalsHaveLeft;
         } else if began.elapsed() >= LONGEST_TIE + 2 * took
             && !skips_a_master
             && !has_briefly_silent_master(masters, limit)
         {
-            progress.record_doubt(Doubt::Unchecked);
-            return false;
+            return Evidence::RivalStays;
         }
         seen_in_every_read = Some(rivals);
         sleep(began.elapsed().clamp(TIE_PAUSE, LONGEST_TIE / 4)).await;
@@ -229,7 +229,7 @@ fn has_briefly_silent_master(masters: &Masters, limit: Duration) -> bool {
 fn rival_tokens(reading: &Reading<'_>, own: u64) -> Option<BTreeSet<u64>> {
     let hash = |copies: &Copies<'_>| fnv1a(copies.token.as_bytes());
     let is_held = |view: &View<'_>| {
-        view.verdict() == Verdict::Data || view.holders().any(|holder| hash(holder) != own)
+        view.verdict() == read::Verdict::Data || view.holders().any(|holder| hash(holder) != own)
     };
     let open: Vec<View<'_>> = reading.views().filter(|view| !is_held(view)).collect();
     let tokens = open.iter().flat_map(|view| &view.tokens).map(hash);

@@ -34,6 +34,8 @@ pub(super) struct Waiter<'a> {
     state: WaiterState,
     /// Joins a master's queue. It also has the request's masters, key and start time.
     joiner: Joiner<'a>,
+    /// The request's position in the local queue, once it has had one.
+    pub(super) arrival: Option<u64>,
     /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
     is_poller: bool,
     #[cfg(feature = "metrics")]
@@ -45,6 +47,7 @@ impl<'a> Waiter<'a> {
         Self {
             state: WaiterState::new(masters.every()),
             joiner: Joiner::new(masters, key, access),
+            arrival: None,
             is_poller: false,
             #[cfg(feature = "metrics")]
             _waiting_gauge: crate::metrics::GaugeGuard::waiting(),
