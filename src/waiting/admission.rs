@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::WaitProgress;
+use super::waves::{LARGEST_WAVE, Waves};
 use crate::coordinator::{Coordinator, Masters};
 use crate::error::LockError;
 use crate::master::{Fault, Master};
@@ -24,10 +25,6 @@ use crate::round::marker::limit_for_all;
 use crate::runtime::activity::Activity;
 use crate::runtime::gate;
 use crate::settings::timing::{ACTIVE_REQUESTS_IDLE_AFTER, ADMISSION_TICK, LONG_TIMEOUT};
-
-/// The commands of a sudden burst have no age yet. So this many unanswered commands close the gate
-/// too, as do this many active requests. No wave is larger.
-const LARGEST_WAVE: usize = 1_024;
 
 /// New requests also wait while this many extensions, repairs and checks of held locks are in
 /// flight or waiting to start on the library's background thread.
@@ -127,27 +124,12 @@ async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Resul
 /// Runs while the gate is closed.
 async fn admit_in_waves(masters: Arc<Masters>) {
     let behind_after = masters.settings.behind_after();
-    let mut size = LARGEST_WAVE;
+    let mut waves = Waves::new(behind_after);
     let mut worst_lag = lag(&masters);
-    // A path that has become slow stays so however small the wave is. So a wave also grows if
-    // it was about as fast as the best of the recent slow ones.
-    let mut best_slow_lag = behind_after;
     loop {
         let is_behind = worst_lag >= behind_after;
-        if worst_lag >= behind_after / 2 {
-            best_slow_lag = worst_lag.min(best_slow_lag.mul_f64(1.01));
-        }
         let distance = load_of_quorum(&masters, |master| master.shortest_round_trip());
-        let headroom = behind_after.saturating_sub(distance);
-        let is_tolerable = |lag| lag < best_slow_lag.mul_f64(1.05).max(distance + headroom / 2);
-        size = match worst_lag {
-            _ if is_behind => 1,
-            lag if lag < distance + headroom / 4 => 2 * size,
-            lag if is_tolerable(lag) => size + size.div_ceil(4),
-            lag if lag < distance + headroom * 3 / 4 => size,
-            _ => size.div_ceil(2),
-        }
-        .min(LARGEST_WAVE);
+        let size = waves.next_size(worst_lag, distance);
         let room = if is_crowd_at_work(&masters) {
             0
         } else {

@@ -22,7 +22,7 @@
 //! |---|---|
 //! | `verdict.rs` | the pure function that gives the verdict |
 //! | `recount.rs`, `undecided.rs`, `leftovers.rs` | find the evidence that it asks for: before the attempt's key is released, after that, and once the request has released all its locks |
-//! | `admission.rs` | delays attempts while the masters or the client are overloaded |
+//! | `admission.rs`, `waves.rs` | delay attempts while the masters or the client are overloaded |
 //! | `turn.rs` | the wait between two attempts, in the queues or in a backoff |
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
@@ -49,6 +49,7 @@ mod turn;
 mod undecided;
 mod verdict;
 mod waiter;
+mod waves;
 
 use std::sync::Arc;
 
