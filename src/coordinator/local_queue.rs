@@ -147,7 +147,7 @@ pub(super) enum Departure {
 
 /// What the last task of a queue must pass on to other processes.
 #[derive(Default)]
-pub(crate) struct Leftovers {
+pub(crate) struct Remainder {
     pub(crate) others_may_wait: bool,
     pub(crate) offered_permits: Vec<u16>,
 }
@@ -315,8 +315,8 @@ impl LocalQueue {
         Departure::OthersRemain
     }
 
-    pub(super) fn into_leftovers(self) -> Leftovers {
-        Leftovers {
+    pub(super) fn into_remainder(self) -> Remainder {
+        Remainder {
             others_may_wait: self.others_may_wait,
             offered_permits: self.offered_permits,
         }

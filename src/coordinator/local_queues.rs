@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::time::Instant;
 
-use super::local_queue::{Access, Departure, Leftovers, LocalQueue, Task, WakeSource};
+use super::local_queue::{Access, Departure, LocalQueue, Remainder, Task, WakeSource};
 use super::throttle::{OutageRetries, Throttle};
 use crate::core::fnv1a;
 use crate::format::permits;
@@ -76,8 +76,8 @@ impl LocalQueues {
         (task, is_exclusive && !others_may_wait)
     }
 
-    /// Removes the task. If it was the last one, also removes the queue and returns its leftovers.
-    pub(crate) fn leave(&self, key: &Arc<[u8]>, arrival: u64) -> Option<Leftovers> {
+    /// Removes the task. If it was the last one, also removes the queue and returns its remainder.
+    pub(crate) fn leave(&self, key: &Arc<[u8]>, arrival: u64) -> Option<Remainder> {
         let mut table = lock(&self.table);
         let Entry::Occupied(mut entry) = table.by_key.entry(key.clone()) else {
             return None;
@@ -92,7 +92,7 @@ impl LocalQueues {
             *table.others_waited_at(key) = Some(Instant::now());
         }
         drop(table);
-        Some(queue.into_leftovers())
+        Some(queue.into_remainder())
     }
 
     /// Calls `visit` with the key's queue, if there is one. All queues are locked meanwhile.

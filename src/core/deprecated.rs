@@ -14,7 +14,8 @@ use super::{
 pub struct Tenure(History);
 
 impl Tenure {
-    /// The age of the server that a connection found at this time; see [`History::enter`].
+    /// Records that a connection has reached `server` at `now`, and returns the age that counts for
+    /// its quarantine. `says` is the age that the server reports. See [`History::enter`].
     pub fn find(&mut self, server: Identity, says: Age, now: Moment) -> Age {
         let server = Sighting {
             identity: server,

@@ -38,12 +38,12 @@ impl UnreadReplies {
     }
 }
 
-/// A master's number and its reply. There is no receipt if the master was not asked.
-type MasterReply = (usize, Reply, Option<Receipt>);
+/// A master's number and its reply. There is no arrival if the master was not asked.
+type MasterReply = (usize, Reply, Option<Arrival>);
 
 /// Details of a reply that the server has actually sent.
 #[derive(Clone, Copy)]
-pub(crate) struct Receipt {
+pub(crate) struct Arrival {
     pub(crate) arrived: Moment,
     /// By how much the command's key outlives its lease on this server (S22).
     pub(crate) margin_millis: u32,
@@ -51,11 +51,11 @@ pub(crate) struct Receipt {
 
 impl Inbox {
     /// Drains the replies that have arrived.
-    pub(crate) fn read(&self, mut each: impl FnMut(usize, Reply, Option<Receipt>)) {
+    pub(crate) fn read(&self, mut each: impl FnMut(usize, Reply, Option<Arrival>)) {
         let mut received = lock(&self.0.received);
         received.has_fault = false;
-        for (master, reply, receipt) in received.replies.drain(..) {
-            each(master, reply, receipt);
+        for (master, reply, arrival) in received.replies.drain(..) {
+            each(master, reply, arrival);
         }
     }
 
@@ -152,11 +152,11 @@ impl ReplyTo {
 
     /// Delivers the master's reply, which arrived at this time.
     pub(crate) fn answer(&mut self, reply: Reply, time: Moment) {
-        let receipt = Receipt {
+        let arrival = Arrival {
             arrived: time,
             margin_millis: self.margin_millis,
         };
-        self.send(reply, Some(receipt));
+        self.send(reply, Some(arrival));
     }
 
     /// Delivers the reason why the command was not sent, or gets no reply.
@@ -164,13 +164,13 @@ impl ReplyTo {
         self.send(Err(fault), None);
     }
 
-    fn send(&mut self, reply: Reply, receipt: Option<Receipt>) {
+    fn send(&mut self, reply: Reply, arrival: Option<Arrival>) {
         let Some(inbox) = self.inbox.take() else {
             return;
         };
         let mut received = lock(&inbox.received);
         received.has_fault |= reply.is_err();
-        received.replies.push((self.master, reply, receipt));
+        received.replies.push((self.master, reply, arrival));
         let wanted = received.reader.as_ref().map(|(_, wanted)| *wanted);
         let is_due = wanted.is_some_and(|wanted| received.should_wake_reader(wanted));
         let reader = received.reader.take_if(|_| is_due);

@@ -96,16 +96,16 @@ impl Place {
     fn leave(&mut self, must_wake_next: bool) {
         self.has_left = true;
         let queues = &self.masters.local_queues;
-        let leftovers = queues
+        let remainder = queues
             .leave(&self.key, self.task.arrival)
             .unwrap_or_default();
-        if !must_wake_next && !leftovers.others_may_wait && leftovers.offered_permits.is_empty() {
+        if !must_wake_next && !remainder.others_may_wait && remainder.offered_permits.is_empty() {
             return;
         }
         match self.task.access {
             Access::OneOf(_) => {
                 self.notify_masters(Action::Leave(self.task.client), self.key.clone());
-                for number in leftovers.offered_permits {
+                for number in remainder.offered_permits {
                     self.wake_next_process(permits::permit(&self.key, number));
                 }
             }

@@ -39,7 +39,8 @@ pub async fn find_markers(
     }
 }
 
-/// Whether `holder` is that of a committed marker, which the library lists as a minimum hold.
+/// Whether this entry says that a job has run. The library lists such a marker like a lock whose
+/// `holder` is in its minimum hold, so only the name tells the two apart.
 pub fn is_committed_marker(lock: &LockInfo, holder: &HolderInfo) -> bool {
     holder.state == HolderState::MinHold && is_marker(&lock.resource)
 }

@@ -128,7 +128,7 @@ fn s18_an_offer_is_taken_once_and_only_within_the_size_of_the_semaphore() {
     assert!(take_wake_up(&head));
     assert_eq!(queue.take_offer(0, 2), Some(1));
     assert_eq!(queue.take_offer(0, 2), None);
-    assert_eq!(queue.into_leftovers().offered_permits, [2]);
+    assert_eq!(queue.into_remainder().offered_permits, [2]);
 }
 
 #[test]

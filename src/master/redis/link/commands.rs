@@ -14,7 +14,6 @@ use crate::core::Moment;
 use crate::master::redis::session::{QueuedCommand, Session};
 use crate::master::{Action, Command, Fault, Need, ReplyTo, UnconfirmedRelease};
 use crate::runtime::receipt::Receipt;
-use crate::settings::timing::{SHORT_TIMEOUT, reply_timeout};
 
 impl Link {
     /// Queues a command, unless the master has no vote, or can't be reached.
@@ -117,18 +116,13 @@ impl Link {
             return Default::default();
         }
         if let Some(took) = reply_time {
-            // Replace a measured round trip that raises the short timeout, if this reply took less
-            // than half as long. That measurement dates from a stall or from a slower network path.
-            let measured = queue.liveness.round_trip;
-            if measured > 2 * took
-                && reply_timeout(measured) > self.timeouts.short.min(SHORT_TIMEOUT)
-            {
+            if queue.liveness.is_round_trip_outdated(took) {
                 self.handle(&mut queue, Event::Measured(took));
             }
             self.handle(&mut queue, Event::Replied);
         }
-        let before = mem::replace(&mut queue.liveness.oldest_unanswered, in_flight);
-        if queue.liveness.is_silent() && before != in_flight {
+        let has_changed = queue.liveness.record_in_flight(in_flight);
+        if has_changed && queue.liveness.is_silent() {
             self.state_changed.notify_waiters();
         }
         match &mut queue.sender {

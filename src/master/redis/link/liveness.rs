@@ -1,7 +1,9 @@
 //! Decides whether a link is alive, which commands it takes, and when it dials.
 //!
-//! Callers report facts as [`Event`]s, and all timing is decided here. There is no I/O:
-//! `dialling.rs` waits for the next [timeout](Liveness::timeout), then calls [`Liveness::tick`].
+//! Callers report facts as [`Event`]s, and there is no I/O: `dialling.rs` waits for the next
+//! [timeout](Liveness::timeout), then calls [`Liveness::tick`]. Whoever waits for a reply decides when
+//! it is overdue, and `route/budget.rs` may defer a dial. The periodic checks of an open connection
+//! have their own times, in `upkeep.rs` and `replicas.rs`.
 //!
 //! A server is usually late because it is busy, and a handshake costs far more than a command. So a
 //! second connection, the *trial*, is dialled only after half a second of silence. The trial
@@ -10,6 +12,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::mem;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -22,6 +25,25 @@ use crate::settings::timing::{
     FIRST_RECONNECT_DELAY, INFO_POLL_INTERVAL, LONG_TIMEOUT, LONGEST_RECONNECT_DELAY,
     REDIAL_SILENT_AFTER, SHORT_TIMEOUT, STABLE_CONNECTION, URGENT_RECONNECT_DELAY, reply_timeout,
 };
+
+/// The unit in which a silence is counted.
+const TICK: Duration = SHORT_TIMEOUT;
+
+/// For how long a link counts as needed after a round has said so, and as in use after a command.
+const NEEDED_FOR: Duration = LONG_TIMEOUT;
+const IN_USE_FOR: Duration = INFO_POLL_INTERVAL;
+
+/// If not even a periodic check had a reply for this long before a silence, this process was frozen.
+const FROZEN_AFTER: Duration = INFO_POLL_INTERVAL.saturating_mul(2);
+
+/// The least time between two dials for a holder, however short its TTL is.
+const SHORTEST_HOLDER_PAUSE: Duration = LONG_TIMEOUT;
+
+/// A link that no round needs waits this many times as long for its trial.
+const UNNEEDED_PATIENCE: f64 = 5.0;
+
+/// The wait for a trial is longer by a random fraction of up to this.
+const TRIAL_SPREAD: f64 = 0.2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
@@ -86,7 +108,7 @@ pub(super) struct Liveness {
     /// A random number from 0 to 1, which keeps many clients from dialling at the same moment.
     jitter: f64,
     /// When the oldest unanswered command was queued or sent.
-    pub(super) oldest_unanswered: Option<Instant>,
+    oldest_unanswered: Option<Instant>,
     /// The lag at the silent connection's latest reply. `lag` stays at least this high meanwhile.
     worst_lag: Duration,
     connected_at: Instant,
@@ -94,14 +116,14 @@ pub(super) struct Liveness {
     /// Roughly when the latest lock command was queued.
     used_at: Instant,
     needed_at: Option<Instant>,
-    pub(super) silent_since: Instant,
+    silent_since: Instant,
     /// How long a silent connection has answered nothing. The time is counted in ticks, so that it
     /// does not grow while the process is paused, or too busy to read replies.
     silence: Duration,
     /// The part of `silence` that has passed since a trial became due.
     trial_time: Duration,
-    pub(super) round_trip: Duration,
-    pub(super) shortest_round_trip: Option<Duration>,
+    round_trip: Duration,
+    shortest_round_trip: Option<Duration>,
     next_tick: Instant,
     /// The number of dials since the last stable connection.
     dials: u32,
@@ -148,6 +170,18 @@ impl Liveness {
         self.state
     }
 
+    pub(super) fn silent_since(&self) -> Instant {
+        self.silent_since
+    }
+
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trip
+    }
+
+    pub(super) fn shortest_round_trip(&self) -> Duration {
+        self.shortest_round_trip.unwrap_or_default()
+    }
+
     pub(super) fn is_silent(&self) -> bool {
         matches!(self.state, State::Silent | State::Verifying)
     }
@@ -162,8 +196,36 @@ impl Liveness {
         self.used_at = *self.oldest_unanswered.get_or_insert_with(now);
     }
 
+    /// Records when the oldest unanswered pipeline was sent, and returns whether that has changed.
+    pub(super) fn record_in_flight(&mut self, oldest: Option<Instant>) -> bool {
+        mem::replace(&mut self.oldest_unanswered, oldest) != oldest
+    }
+
+    /// Whether all commands that were queued up to this time have their replies.
+    pub(super) fn has_answered_up_to(&self, time: Instant) -> bool {
+        self.oldest_unanswered.is_none_or(|sent| sent > time)
+    }
+
+    /// Whether a reply that `took` this long should replace a measured round trip that raises the
+    /// short timeout. That measurement dates from a stall or from a slower network path.
+    pub(super) fn is_round_trip_outdated(&self, took: Duration) -> bool {
+        self.round_trip > 2 * took
+            && reply_timeout(self.round_trip) > self.timeouts.short.min(SHORT_TIMEOUT)
+    }
+
+    /// Whether a server that has caught up would still grant the parked attempts too late.
+    pub(super) fn is_too_slow_for_parked(&self) -> bool {
+        3 * self.round_trip > self.timeouts.behind
+    }
+
     pub(super) fn handle(&mut self, now: Instant, event: Event) {
         self.state = self.next_state(now, event);
+        // The commands that have waited for a lost connection or a failed dial get a fault.
+        if matches!(self.state, State::Dialling | State::Down)
+            && matches!(event, Event::Lost(_) | Event::DialLate | Event::DialFailed)
+        {
+            self.oldest_unanswered = None;
+        }
         if !self.is_silent() {
             (self.silence, self.trial_time, self.worst_lag) = Default::default();
         }
@@ -236,16 +298,19 @@ impl Liveness {
 
     /// How long the connection must be silent before a trial is dialled.
     fn trial_after(&self, now: Instant) -> Duration {
-        // No periodic check has had a reply, so this process was frozen. A firewall may have
-        // dropped the connection meanwhile.
-        if self.silent_since - self.replied_at > 2 * INFO_POLL_INTERVAL {
+        // A firewall may have dropped the connection while this process was frozen.
+        if self.silent_since - self.replied_at > FROZEN_AFTER {
             return Duration::ZERO;
         }
         // A server that is known to be slow gets more time. Otherwise the trials of some clients
         // would slow the server further, and trigger the trials of other clients.
         let usual = REDIAL_SILENT_AFTER.max(4 * self.round_trip.min(LONG_TIMEOUT));
-        let patience = if self.is_needed(now) { 1.0 } else { 5.0 };
-        usual.mul_f64(patience * (1.0 + self.jitter / 5.0))
+        let patience = if self.is_needed(now) {
+            1.0
+        } else {
+            UNNEEDED_PATIENCE
+        };
+        usual.mul_f64(patience * (1.0 + self.jitter * TRIAL_SPREAD))
     }
 
     /// The longest that a reply normally takes. Zero without a responsive connection.
@@ -287,12 +352,12 @@ impl Liveness {
             return Some(Step::Replace);
         }
         if self.state == State::Silent {
-            self.silence += SHORT_TIMEOUT;
-            self.next_tick = now + SHORT_TIMEOUT;
+            self.silence += TICK;
+            self.next_tick = now + TICK;
             if self.silence <= self.trial_after(now) {
                 return None;
             }
-            self.trial_time += SHORT_TIMEOUT;
+            self.trial_time += TICK;
             if now < self.pause_ends(now)? {
                 return None;
             }
@@ -303,7 +368,7 @@ impl Liveness {
         // five while an earlier dial is still running, because that dial may yet succeed.
         let dials_per_ttl = if has_late_dial { 5 } else { 10 };
         let is_due = |holder: &Holder| {
-            now - holder.waits_since >= LONG_TIMEOUT.max(holder.ttl / dials_per_ttl)
+            now - holder.waits_since >= SHORTEST_HOLDER_PAUSE.max(holder.ttl / dials_per_ttl)
         };
         let holder = self.active_holder(now).filter(is_due);
         Some(Step::Dial(match (self.state, holder) {
@@ -321,11 +386,11 @@ impl Liveness {
     /// Whether the link was needed or used lately. Idle links reconnect last. If many clients lose
     /// all connections at once, that halves the handshakes for which lock holders must wait.
     fn is_in_use(&self, now: Instant) -> bool {
-        self.is_needed(now) || now - self.used_at < INFO_POLL_INTERVAL
+        self.is_needed(now) || now - self.used_at < IN_USE_FOR
     }
 
     fn is_needed(&self, now: Instant) -> bool {
-        self.needed_at.is_some_and(|at| now - at < LONG_TIMEOUT)
+        self.needed_at.is_some_and(|at| now - at < NEEDED_FOR)
     }
 
     /// When the backoff between two dials ends. This backoff is short, to suit dials that cost the

@@ -102,7 +102,7 @@ impl SendQueue {
         match self.liveness.state() {
             State::Up | State::Dialling => None,
             State::Silent | State::Verifying => Some(Fault::Silent {
-                since: self.liveness.silent_since.elapsed(),
+                since: self.liveness.silent_since().elapsed(),
             }),
             State::Down => Some(self.last_fault.clone()?.fault),
         }
@@ -173,7 +173,6 @@ impl Link {
             queue.last_fault = Some(Fault::unreachable(session.describe_end(cause)).into());
             queue.session = None;
             queue.receipts.clear();
-            queue.liveness.oldest_unanswered = None;
             self.handle(&mut queue, Event::Lost(cause));
         }
         queue
@@ -187,8 +186,13 @@ impl Link {
     fn handle(&self, queue: &mut SendQueue, event: Event) {
         let now = Instant::now();
         let liveness = &mut queue.liveness;
-        let summary =
-            |liveness: &Liveness| (liveness.state(), liveness.timeout(now), liveness.round_trip);
+        let summary = |liveness: &Liveness| {
+            (
+                liveness.state(),
+                liveness.timeout(now),
+                liveness.round_trip(),
+            )
+        };
         let before = summary(liveness);
         liveness.handle(now, event);
         if before != summary(liveness) {
@@ -229,10 +233,7 @@ impl Link {
     }
 
     pub(crate) fn shortest_round_trip(&self) -> Duration {
-        self.queue()
-            .liveness
-            .shortest_round_trip
-            .unwrap_or_default()
+        self.queue().liveness.shortest_round_trip()
     }
 
     /// The usual upper bound on the reply time. Zero without a responsive connection.
@@ -256,7 +257,8 @@ impl Link {
     /// Like `session`, but waits for a connection in progress. Also waits for a silent connection,
     /// until the silence has lasted for `silence`.
     pub(crate) async fn ready(&self, silence: Duration) -> Result<Arc<Session>, Fault> {
-        // By this time the attempt to connect has timed out, and the supervisor reports why.
+        // Wait as long as a dial may take to get its credentials and to connect. If the dial fails,
+        // the caller then gets the dial's fault, and not just a timeout.
         let connecting = self
             .timeouts
             .provider()
@@ -362,7 +364,6 @@ impl Link {
             return self.handle(&mut queue, event);
         }
         queue.last_fault = Some(found);
-        queue.liveness.oldest_unanswered = None;
         self.handle(&mut queue, event);
         let fault = queue.fault();
         let mut earlier = 0..queue.first_since_dial.take().unwrap_or(usize::MAX);

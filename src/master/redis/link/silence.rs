@@ -22,20 +22,18 @@ use crate::settings::timing::{REDIAL_SILENT_AFTER, reply_timeout};
 pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
     loop {
         link.wait_until(Liveness::is_silent).await;
-        let since = link.queue().liveness.silent_since;
-        let Ok(round_trip) = measure_round_trip(link, session).await else {
+        let since = link.queue().liveness.silent_since();
+        if measure_round_trip(link, session).await.is_err() {
             return Cause::Broken;
-        };
+        }
         log!(
             DEBUG,
             master = text(link.route.address()),
             after = tracing::field::debug(since.elapsed()),
             "it answers again"
         );
-        // Fail the parked attempts if the server is still slow, as it would grant them too late.
-        if 3 * round_trip > link.timeouts.behind
-            && let Some(fault) = link.outage()
-        {
+        let is_too_slow = link.queue().liveness.is_too_slow_for_parked();
+        if is_too_slow && let Some(fault) = link.outage() {
             link.queue().parked.refuse(|_| true, &fault);
         }
         link.report(Event::CaughtUp);
@@ -47,14 +45,13 @@ pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
     }
 }
 
-/// Sends `PING` until one is answered in time, and returns how long that `PING` took.
+/// Sends `PING` until one is answered in time, and reports how long that `PING` took.
 ///
 /// If a command is unanswered, its reply is awaited instead of a first `PING`, so that its release
 /// is the next write. After a client exits, a TLS server executes only two of its pending writes.
-async fn measure_round_trip(link: &Link, session: &Session) -> RedisResult<Duration> {
+async fn measure_round_trip(link: &Link, session: &Session) -> RedisResult<()> {
     let began = Instant::now();
-    let is_answered =
-        |liveness: &Liveness| liveness.oldest_unanswered.is_none_or(|sent| sent > began);
+    let is_answered = |liveness: &Liveness| liveness.has_answered_up_to(began);
     let mut took = if is_answered(&link.queue().liveness) {
         ping(&session.connection).await?
     } else {
@@ -62,7 +59,7 @@ async fn measure_round_trip(link: &Link, session: &Session) -> RedisResult<Durat
         Duration::MAX
     };
     // If the first answer is slow, it may only show how long the server was stalled.
-    let mut limit = reply_timeout(link.queue().liveness.round_trip);
+    let mut limit = reply_timeout(link.queue().liveness.round_trip());
     while took > limit {
         link.report(Event::Replied);
         took = ping(&session.connection).await?;
@@ -70,7 +67,7 @@ async fn measure_round_trip(link: &Link, session: &Session) -> RedisResult<Durat
         limit = link.timeouts.behind;
     }
     link.report(Event::Measured(took));
-    Ok(took)
+    Ok(())
 }
 
 /// Dials trials while the session is silent. Returns a trial connection that has been answered

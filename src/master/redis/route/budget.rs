@@ -5,7 +5,16 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::settings::timing::{FIRST_RECONNECT_DELAY, LONGEST_DIAL};
+use crate::settings::timing::FIRST_RECONNECT_DELAY;
+
+/// How long a trial waits for an earlier dial, which may never be answered although the address
+/// already leads to a healthy server. A holder waits half as long.
+const WAIT_FOR_EARLIER_DIAL: Duration = Duration::from_secs(5);
+
+const LONGEST_DIAL_BACKOFF: Duration = Duration::from_secs(5);
+
+/// The backoff starts from zero after this long without a wasted dial.
+const BACKOFF_FORGOTTEN_AFTER: Duration = Duration::from_secs(15);
 
 /// How urgently a dial is needed, which decides what the dial must wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,9 +68,7 @@ impl Budget {
         let is_over = |began: Option<Instant>, pause: Duration| {
             began.is_none_or(|began| now - began >= pause.mul_f64(1.0 + self.jitter))
         };
-        // Limit the wait for an earlier dial, which may never be answered although the address
-        // already leads to a healthy server.
-        let patience = LONGEST_DIAL / 6 * u32::from(!self.under_way.is_empty());
+        let patience = WAIT_FOR_EARLIER_DIAL * u32::from(!self.under_way.is_empty());
         let last_progress = self.under_way.last().copied().max(self.answered_late_at);
         let has_backed_off = is_over(self.backoff_began, self.backoff);
         let may_begin = match priority {
@@ -88,7 +95,7 @@ impl Budget {
     pub(super) fn charge(&mut self, now: Instant, began: Instant, outcome: Outcome) {
         if self
             .backoff_began
-            .is_some_and(|last| began - last > LONGEST_DIAL / 2)
+            .is_some_and(|last| began - last > BACKOFF_FORGOTTEN_AFTER)
         {
             self.backoff = Duration::ZERO;
         }
@@ -100,7 +107,7 @@ impl Budget {
             // Back off for at least as long as the server took to refuse the dial.
             Outcome::Rejected => FIRST_RECONNECT_DELAY.max(self.backoff * 2).max(now - began),
         };
-        self.backoff = backoff.min(LONGEST_DIAL / 6);
+        self.backoff = backoff.min(LONGEST_DIAL_BACKOFF);
         self.backoff_began = Some(now);
     }
 }

@@ -200,8 +200,9 @@ impl Info {
         }
     }
 
-    /// Whether the server's age as a primary must come from a server stamp, because it was promoted
-    /// or has no usable uptime.
+    /// Whether the uptime can't show for how long this server has been a primary, because it was
+    /// promoted or reports no usable uptime. The first client to meet such a server stores the time
+    /// in a key, the *stamp*. That key's name needs one of the server's ids.
     pub(super) fn is_dated_by_stamp(&self) -> bool {
         self.is_promoted || self.uptime.is_none() && self.generation().is_some()
     }
