@@ -194,12 +194,12 @@ impl Replies {
         let Some(inbox) = &self.inbox else { return };
         let started = self.started;
         let slots = &mut self.slots;
-        inbox.read(|master, reply, receipt| {
-            let latency = receipt.map(|receipt| receipt.arrived.since(started));
+        inbox.read(|master, reply, arrival| {
+            let latency = arrival.map(|arrival| arrival.arrived.since(started));
             slots[master] = Slot::new(
                 reply,
                 latency,
-                receipt.map_or(0, |receipt| receipt.margin_millis),
+                arrival.map_or(0, |arrival| arrival.margin_millis),
             );
         });
         if !slots.iter().any(|slot| matches!(slot, Slot::Awaited)) {

@@ -26,8 +26,8 @@ use crate::master::redis::wire::native_compare::{DELEX, DELIFEQ, NativeCompare};
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol::{describe, none_if_refused};
 use crate::master::redis::wire::refused::{Refusals, RefusedCommands, refusals};
+use crate::master::redis::wire::renamed::find_substitutes;
 use crate::master::redis::wire::server_error::ServerError;
-use crate::master::redis::wire::substitutes::Substitutes;
 use crate::master::{ConnectionId, Diagnosis, Fault, Topic};
 use crate::runtime::mutex::lock;
 use crate::settings::timing::{
@@ -145,7 +145,7 @@ async fn start_session(
     };
     let (client_id, info, mut found) = dial.step(introduction).await?;
     let first_trip = began.elapsed();
-    let substitutes = Substitutes::find(&connection, prefix, &found.refused);
+    let substitutes = find_substitutes(&connection, prefix, &found.refused);
     connection.substitutes = dial.step(substitutes).await?;
     if !connection.substitutes.is_empty() {
         found = dial.step(probe_features(link, &connection)).await?;

@@ -44,7 +44,7 @@ impl Session {
         let has_lost_scripts = self.has_lost_scripts.swap(false, Ordering::Relaxed);
         let sending = self.send(refused, BatchKinds::NONE, has_lost_scripts);
         if has_lost_scripts {
-            tokio::join!(protocol::load_scripts(&self.connection), sending).1
+            tokio::join!(self.connection.load_scripts(), sending).1
         } else {
             sending.await
         }

@@ -8,10 +8,11 @@ use ::redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionInfo, Pipeline, RedisResult, Value, cmd,
     from_redis_value,
 };
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 
 use crate::master::redis::wire::login_renewal::LoginRenewal;
 use crate::master::redis::wire::protocol::log_if_refused;
+use crate::master::redis::wire::script::{self, LuaScript};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::redis::wire::substitutes::Substitutes;
 
@@ -132,6 +133,17 @@ impl Connection {
             }
             answer => log_if_refused(&command, answer),
         }
+    }
+
+    /// Loads the scripts that are called by hash. Returns whether the server allows that.
+    pub(crate) async fn load_scripts(&self) -> RedisResult<bool> {
+        let load = async |script: &LuaScript| {
+            let mut command = cmd("SCRIPT");
+            command.arg("LOAD").arg(&script.text);
+            log_if_refused(&command, self.ask(command.clone()).await)
+        };
+        let loaded = try_join_all(script::CALLED_BY_HASH.map(|script| load(script))).await?;
+        Ok(loaded.iter().all(Option::is_some))
     }
 
     /// The server's settings whose names match the pattern. Empty if they can't be read.

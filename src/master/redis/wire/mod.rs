@@ -10,6 +10,7 @@ pub(super) mod probe;
 pub(super) mod protocol;
 pub(super) mod push;
 pub(super) mod refused;
+pub(super) mod renamed;
 pub(super) mod sanitize;
 pub(super) mod script;
 pub(super) mod server_error;

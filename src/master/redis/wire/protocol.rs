@@ -1,7 +1,6 @@
 //! Encodes lock commands as Redis commands, and parses their replies.
 
 use ::redis::{Arg, Cmd, RedisError, RedisResult, Value, cmd};
-use futures::future::try_join_all;
 
 use super::sanitize::sanitize;
 use super::script::{self, LuaScript};
@@ -9,7 +8,6 @@ use super::server_error::ServerError;
 use crate::core::Ttl;
 use crate::format::{key, permits, value};
 use crate::master::queue::{Advice, Join};
-use crate::master::redis::wire::connection::Connection;
 use crate::master::{Action, Answer, Command, Fault, Reply};
 use crate::runtime::log::log;
 use crate::settings::timing::POLL_INTERVAL;
@@ -120,17 +118,6 @@ fn name(command: &Cmd) -> String {
         }
         (name, _) => name.to_owned(),
     }
-}
-
-/// Loads the scripts that are called by hash. Returns whether the server allows that.
-pub(crate) async fn load_scripts(connection: &Connection) -> RedisResult<bool> {
-    let load = async |script: &LuaScript| {
-        let mut command = cmd("SCRIPT");
-        command.arg("LOAD").arg(&script.text);
-        log_if_refused(&command, connection.ask(command.clone()).await)
-    };
-    let loaded = try_join_all(script::CALLED_BY_HASH.map(|script| load(script))).await?;
-    Ok(loaded.iter().all(Option::is_some))
 }
 
 /// Adds the number of keys, the keys and the arguments of the command's script.

@@ -10,21 +10,17 @@
 
 use std::collections::BTreeSet;
 
-use ::redis::{Arg, Cmd, Pipeline, RedisResult, Script, cmd};
+use ::redis::{Arg, Cmd, Pipeline, Script, cmd};
 
-use super::connection::Connection;
-use super::native_compare::NativeCompare;
-use super::refused::{Refusals, RefusedCommands};
 use super::script::SUBSTITUTES;
-use crate::format::key;
 
 /// The renamed commands whose job another command can do on this server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Substitutes {
-    del: bool,
-    pexpire: bool,
-    eval: bool,
-    evalsha: bool,
+    pub(super) del: bool,
+    pub(super) pexpire: bool,
+    pub(super) eval: bool,
+    pub(super) evalsha: bool,
 }
 
 impl Substitutes {
@@ -35,41 +31,6 @@ impl Substitutes {
         eval: false,
         evalsha: false,
     };
-
-    /// Tries the substitutes of the renamed commands, usually in one round trip. Sends nothing if
-    /// no command is renamed.
-    pub(crate) async fn find(
-        connection: &Connection,
-        prefix: &[u8],
-        refused: &RefusedCommands,
-    ) -> RedisResult<Self> {
-        let key = key::probe(prefix, 0);
-        let replaces = async |renamed: &str, substitute: Cmd| -> RedisResult<bool> {
-            Ok(refused.is_renamed(renamed) && connection.refusal(substitute).await?.is_none())
-        };
-        let (del, has_pexpireat, has_time, loads_scripts) = tokio::try_join!(
-            replaces("DEL", cmd("UNLINK").arg(&key).take()),
-            replaces("PEXPIRE", cmd("PEXPIREAT").arg(&key).arg(1).take()),
-            replaces("PEXPIRE", cmd("TIME")),
-            replaces("EVAL", cmd("SCRIPT").arg("LOAD").arg("return 1").take()),
-        )?;
-        let eval = loads_scripts && !refused.contains("EVALSHA");
-        if refused.contains("EVAL")
-            && !eval
-            && NativeCompare::find(connection, prefix, &Refusals::new())
-                .await?
-                .is_none()
-        {
-            // Every substitute would need `EVAL`.
-            return Ok(Self::default());
-        }
-        Ok(Self {
-            del,
-            pexpire: has_pexpireat && has_time,
-            eval,
-            evalsha: refused.is_renamed("EVALSHA"),
-        })
-    }
 
     /// Whether commands are sent unchanged. Otherwise callers must send each script with its
     /// source, because a call by hash can't be rewritten.
