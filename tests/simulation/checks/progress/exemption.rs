@@ -86,6 +86,16 @@ exemptions! {
     MissedReleases,
     /// A connection that dies just after slow replies can take up to 5 s to replace.
     DeadAfterSlowReplies,
+    /// Connecting to the master takes the waiter more than a poll interval.
+    SlowToConnect,
+    /// A later client can't reach a master that the waiter can, and so may not see the waiter's queue.
+    HiddenQueue,
+
+    // `max_outage`
+    /// The client was paused while its request waited.
+    PausedRequest,
+    /// A request gives up early if a quarantine will outlast the limit.
+    QuarantineAhead,
 
     // P4
     /// A run starts one round trip after its marker is committed.

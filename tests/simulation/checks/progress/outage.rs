@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use redquorum::{Fault, LockError};
 
+use super::exemption::Exemption;
+use super::verdict::unexcused;
 use super::{ROUNDING, View};
 use crate::engine::clock::{ms, now};
 use crate::engine::master::Master;
@@ -27,9 +29,17 @@ pub(crate) fn ended(
 ) {
     let world = view.world;
     let client = view.client;
-    if world.resumed_at[client].get() > asked {
-        return;
-    }
+    let was_paused = world.resumed_at[client].get() > asked;
+    let breaks = |message: String, met_quarantine: bool| {
+        let failure = unexcused(world, "max_outage", |exempt| {
+            let is_excused = exempt.excuse(Exemption::PausedRequest, was_paused)
+                || exempt.excuse(Exemption::QuarantineAhead, met_quarantine);
+            (!is_excused).then_some(())
+        });
+        if failure.is_some() {
+            world.breaks(message);
+        }
+    };
     let allowed = limit + NOTICED + 2 * attempt + ROUNDING;
     let mut from = asked;
     while from + allowed < now() {
@@ -37,9 +47,10 @@ pub(crate) fn ended(
             .quorum(|master| !is_away(view, master, from, from + allowed))
             .is_none()
         {
-            return world.breaks(format!(
+            let message = format!(
                 "c{client} has a max_outage of {limit:?}, and waited through an outage from {from:?}"
-            ));
+            );
+            return breaks(message, false);
         }
         from += ms(20);
     }
@@ -52,10 +63,10 @@ pub(crate) fn ended(
         return;
     };
     let mut faults = report.masters().iter().map(|master| &master.fault);
-    if faults.any(|fault| matches!(fault, Some(Fault::Quarantined { .. }))) {
-        return;
+    let met_quarantine = faults.any(|fault| matches!(fault, Some(Fault::Quarantined { .. })));
+    if !was_paused && !met_quarantine {
+        world.saw("a request gave up in an outage");
     }
-    world.saw("a request gave up in an outage");
     let has_quorum = |from, to| {
         let works = |master: &Master| {
             view.is_prompt(master, from, to) && view.span(master, from, to).worst.votes
@@ -69,9 +80,10 @@ pub(crate) fn ended(
     if began.is_none_or(|began| has_quorum(asked, now().min(began + attempt)))
         || has_quorum(now().saturating_sub(*elapsed + ROUNDING), now())
     {
-        world.breaks(format!(
+        let message = format!(
             "c{client} asked at {asked:?} with a max_outage of {limit:?}, and gave up too soon: {error}"
-        ));
+        );
+        breaks(message, met_quarantine);
     }
 }
 

@@ -210,9 +210,10 @@ impl Waiter {
         exempt: &Exemptions,
     ) -> bool {
         let view = world.view(self.client, self.spec.ttl);
-        let is_usable = view
-            .answers(master, from, to, exempt)
-            .is_some_and(|span| span.votes(exempt) && span.connecting(exempt) <= LONGEST_IDLE / 2);
+        let is_usable = view.answers(master, from, to, exempt).is_some_and(|span| {
+            let is_slow = span.connecting(exempt) > LONGEST_IDLE / 2;
+            span.votes(exempt) && !exempt.excuse(Exemption::SlowToConnect, is_slow)
+        });
         let is_slow_to_replace = || view.awaits_slow_dead_connection(master, from);
         is_usable && !exempt.excuse(Exemption::DeadAfterSlowReplies, is_slow_to_replace())
     }
@@ -246,7 +247,7 @@ impl Waiter {
         let is_hidden = |master: &Master| {
             let status = others_view.span(master, other.since, to).worst;
             let is_cut_off = status.is_half_open && status.health == Health::Down;
-            works(master) && exempt.excuse(Exemption::Down, is_cut_off)
+            works(master) && exempt.excuse(Exemption::HiddenQueue, is_cut_off)
         };
         world.quorum(works).is_some() && !world.masters.iter().any(is_hidden)
     }
