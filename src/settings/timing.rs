@@ -173,9 +173,8 @@ pub(crate) const THREAD_RETRY_INTERVAL: Duration = secs(1);
 /// How long it takes at most until a logger of the `log` crate gets what its new filter allows.
 pub(crate) const LOG_FILTER_CACHED_FOR: Duration = secs(1);
 
-/// The bounds of the pause between two tries to log how many lines were lost.
-pub(crate) const FIRST_LOST_LINES_PAUSE: Duration = secs(1);
-pub(crate) const LONGEST_LOST_LINES_PAUSE: Duration = secs(30);
+/// The pause between two tries to log how many lines were lost, unless the log has caught up.
+pub(crate) const LOST_LINES_PAUSE: Duration = secs(5);
 
 /// How often the sampled gauges, such as the age of the oldest lock, are updated.
 #[cfg(feature = "metrics")]

@@ -12,9 +12,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::flush;
 use crate::runtime::outbox::Outbox;
 use crate::runtime::per_process::PerProcess;
-use crate::settings::timing::{
-    FIRST_LOST_LINES_PAUSE, LONGEST_LOST_LINES_PAUSE, REPORT_TIMEOUT, STUCK_THREAD,
-};
+use crate::settings::timing::{LOST_LINES_PAUSE, REPORT_TIMEOUT, STUCK_THREAD};
 
 const THREAD_NAME: &str = "redquorum-log";
 
@@ -147,8 +145,6 @@ struct LostLines {
     /// The subscriber of the latest line.
     subscriber: Option<Dispatch>,
     last_try: Instant,
-    /// The pause between tries to log the count. It doubles each time that the subscriber panics.
-    pause: Duration,
 }
 
 impl LostLines {
@@ -157,14 +153,13 @@ impl LostLines {
             count: 0,
             subscriber: None,
             last_try: Instant::now(),
-            pause: FIRST_LOST_LINES_PAUSE,
         }
     }
 
     fn due_in(&self) -> Duration {
         match self.count {
             0 => Duration::MAX,
-            _ => self.pause.saturating_sub(self.last_try.elapsed()),
+            _ => LOST_LINES_PAUSE.saturating_sub(self.last_try.elapsed()),
         }
     }
 
@@ -186,9 +181,6 @@ impl LostLines {
         self.last_try = Instant::now();
         if is_written {
             self.count = 0;
-            self.pause = FIRST_LOST_LINES_PAUSE;
-        } else {
-            self.pause = LONGEST_LOST_LINES_PAUSE.min(2 * self.pause);
         }
         is_written
     }
