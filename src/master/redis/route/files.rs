@@ -3,14 +3,14 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
-use std::thread;
+use std::sync::Arc;
 
-use tokio::sync::watch;
+use tokio::runtime::Handle;
 
-use crate::runtime::limit;
 use crate::runtime::mutex::lock;
-use crate::runtime::per_process::{Inherited, PerProcess};
+use crate::runtime::offload::Offload;
+use crate::runtime::per_process::Inherited;
+use crate::settings::timing::STUCK_THREAD;
 
 /// The size limit for a file, in bytes. It is several times the size of a full CA bundle.
 const MAX_SIZE: u64 = 4 << 20;
@@ -51,16 +51,12 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
     Ok(bytes)
 }
 
-type ReadReceiver<T> = watch::Receiver<Option<Result<T, String>>>;
-
 /// A value loaded from files, which may later be replaced, become unreadable, or hang when read.
 pub(super) struct Reloadable<T> {
     load: Arc<dyn Fn() -> Result<T, FileError> + Send + Sync>,
     initial: T,
     reloaded: Inherited<Option<T>>,
-    /// The latest read, which may still be running. Each process has its own, because a forked
-    /// child lacks the thread that would finish the parent's read.
-    reading: PerProcess<Mutex<Option<ReadReceiver<T>>>>,
+    threads: Offload,
 }
 
 impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
@@ -72,7 +68,7 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
             initial: load()?,
             reloaded: Inherited::default(),
             load: Arc::new(load),
-            reading: PerProcess::new(),
+            threads: Offload::new("the read of a file", STUCK_THREAD),
         })
     }
 
@@ -84,60 +80,16 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
     }
 
     pub(super) async fn reload(&self) -> Result<T, String> {
-        let mut reading = self
-            .start_or_join_read()
-            .map_err(|error| limit::no_thread(&error))?;
-        let read = reading
-            .wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|read| read.clone());
-        let value = read.ok_or("a panic ended the read")??;
+        let load = self.load.clone();
+        // All servers share the files, and so the limit on blocked threads.
+        let reading = self
+            .threads
+            .run("", Handle::current(), async move { load() });
+        let loaded = reading.await.map_err(|error| error.to_string())?;
+        let value = loaded.map_err(|FileError { path, reason }| {
+            format!("the file {path:?} can't be used: {reason}")
+        })?;
         *lock(&self.reloaded) = Some(value.clone());
         Ok(value)
-    }
-
-    /// Starts a read on a thread of its own, or joins the read in progress. A hung mount would
-    /// otherwise fill the runtime's blocking pool, and keep the runtime from shutting down.
-    fn start_or_join_read(&self) -> std::io::Result<ReadReceiver<T>> {
-        let mut latest = lock(&self.reading);
-        if let Some(reading) = &*latest
-            && reading.borrow().is_none()
-            && reading.has_changed().is_ok()
-        {
-            return Ok(reading.clone());
-        }
-        let (done, reading) = watch::channel(None);
-        let load = self.load.clone();
-        let describe =
-            |FileError { path, reason }| format!("the file {path:?} can't be used: {reason}");
-        thread::Builder::new()
-            .name("redquorum-file".into())
-            .spawn(move || done.send_replace(Some(load().map_err(describe))))?;
-        *latest = Some(reading.clone());
-        Ok(reading)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn abandoned_reloads_share_one_hung_read() {
-        let (feed, values) = std::sync::mpsc::channel();
-        let values = Mutex::new(values);
-        feed.send(0).unwrap();
-        let file = Reloadable::new(move || Ok(lock(&values).recv().unwrap())).unwrap();
-        for _ in 0..64 {
-            assert_eq!(file.reload().now_or_never(), None);
-        }
-        assert_eq!(Arc::strong_count(&file.load), 2, "one thread reads");
-        for value in 1..=2 {
-            let (read, ()) = tokio::join!(file.reload(), async { feed.send(value).unwrap() });
-            assert_eq!((read, file.last_good()), (Ok(value), value));
-        }
     }
 }
