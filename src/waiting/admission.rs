@@ -60,8 +60,8 @@ pub(crate) async fn enter_early(
     Ok(())
 }
 
-/// Only attempts show an outage. So a request makes them in the last second of its wait, and if it
-/// counts them or has a `max_outage`.
+/// Only attempts show an outage. So a request must try in the last second of its wait, and always if
+/// it has a limit on attempts or a `max_outage`.
 fn must_try(progress: &WaitProgress) -> bool {
     let limits = &progress.limits;
     progress.left() <= LONG_TIMEOUT || limits.has_attempt_limit() || limits.max_outage.is_some()
@@ -90,7 +90,8 @@ async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Resul
     let waits_for_crowd = || must_wait_for_crowd(masters, progress, began.elapsed());
     let mut place = None;
     loop {
-        // A request that must try waits only in a burst. A link that is behind parks its attempts.
+        // A request that must try waits only in a burst. That adds no load to a master that is
+        // behind, because its link holds the attempt back.
         let must_try = must_try(progress);
         let is_queue_due_to_masters =
             masters.gate.waiting() >= LARGEST_WAVE && !is_crowded(masters, LARGEST_WAVE / 2);

@@ -7,7 +7,7 @@
 //!
 //! | request | busy | away | undecided |
 //! |---|---|---|---|
-//! | one that waits | queues | backs off | does not find out, and goes by the votes |
+//! | one that waits | queues | backs off | treats a split vote as busy, and a timeout as away |
 //! | `fail_if_busy` | fails | releases all its locks, and backs off | tries again soon |
 //! | `try_once` | fails | fails | tries again soon |
 //!
@@ -191,7 +191,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
                 sleep(undecided.jittered_backoff(contender, error, progress)).await;
                 (Trigger::First, None)
             }
-            // It releases its other locks first. If the masters are away, `restart.rs` backs off.
+            // The caller releases the request's other locks. If the masters are away, `restart.rs`
+            // then backs off, and starts the request again.
             (_, Some(_)) if progress.limits.fails_if_busy() => {
                 return Err(refused.take().expect("it was matched"));
             }

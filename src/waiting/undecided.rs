@@ -182,7 +182,7 @@ async fn watch_rivals(
     };
     let mut seen_in_every_read: Option<BTreeSet<u64>> = None;
     loop {
-        // Such a master is not read, even if it answers again during the read.
+        // A silent master is not read, even if it answers again during the read.
         let skips_a_master = has_briefly_silent_master(masters, limit);
         let reachable = masters.reachable();
         let mut reading = Reading::new(masters, reachable, query);

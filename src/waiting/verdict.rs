@@ -13,9 +13,9 @@ use crate::master::Fault;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Somebody else has the lock.
+    /// Somebody else's key is in the way, normally a holder's.
     Busy,
-    /// Too few masters have given a usable vote in time.
+    /// Too few masters have given a usable vote, or their grants did not last long enough.
     Away,
     /// The attempt has not shown whether the lock is free, but another one may do so right now.
     Undecided,
@@ -94,7 +94,8 @@ pub(super) fn judge(refused: &LockError, evidence: Evidence, patience: Patience)
         FinalVotes if refused.is_due_to(is_unanswered) => Ask(Question::Connections),
         Connections { has_quorum: true } | RivalsHaveLeft => Undecided,
 
-        // `fail_if_busy` takes "busy" to mean that somebody else does the work, so it needs a holder.
+        // `fail_if_busy` takes "busy" to mean that somebody else does the work. Neither a tie that
+        // is still open nor its own key shows that.
         OutOfTime if patience == Patience::FailsIfBusy => Away,
         GivingUp(doubt) if by_votes == Busy && doubt != Doubt::None => Ask(Question::OwnTokens),
         MayBeOwnToken => Away,
@@ -121,7 +122,7 @@ fn may_late_votes_matter(refused: &LockError) -> bool {
 }
 
 /// A master that has been silent for less than `timeout` may just be slow, and so counts as a voter.
-/// It does not for a `fail_if_busy` request, which can ask again.
+/// But a `fail_if_busy` request does not count that master, because the request can ask again.
 fn lacks_voters(refused: &LockError, timeout: Duration, patience: Patience) -> bool {
     let may_be_slow = |fault: &Fault| match fault {
         Fault::Silent { since } => *since < timeout && patience != Patience::FailsIfBusy,

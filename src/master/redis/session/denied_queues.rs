@@ -2,6 +2,8 @@
 //! check the queues in advance, because the names of the locks are not known then.
 //!
 //! A forbidden command rules out all queues. A forbidden key rules out only the queue of that lock.
+//! A refused release is sent again without the queue. If refusals were not remembered, the next
+//! request for the lock could overtake each such release (S7).
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
