@@ -230,13 +230,14 @@ fn p5_a_large_fleet_recovers_from_each_fault_with_dials_in_proportion() {
 
 #[test]
 #[ignore = "needs an optimised build: make simulate-fleet"]
-fn p5_a_large_fleet_checks_its_address_with_dials_in_proportion() {
-    let recoveries = [Fault::LostReplica, Fault::StallAndLostReplica].map(|fault| {
-        [200, 2_000].map(|clients| recover(setting(clients, 1), HOLDERS, ms(2), fault))
-    });
-    for [small, large] in recoveries {
-        assert!(large.dials_per_connection <= small.dials_per_connection + 0.5);
-        assert_eq!([small.losses, large.losses].concat(), [""; 0]);
+fn p5_a_large_fleet_keeps_its_locks_while_it_checks_its_address() {
+    // After a stall, safety allows no time to spread the checks out. So they stall the server again.
+    for (fault, most_dials) in [(Fault::LostReplica, 0.5), (Fault::StallAndLostReplica, 2.0)] {
+        for clients in [200, 2_000] {
+            let recovery = recover(setting(clients, 1), HOLDERS, ms(2), fault);
+            assert!(recovery.dials_per_connection <= most_dials);
+            assert_eq!(recovery.losses, [""; 0]);
+        }
     }
 }
 
