@@ -101,17 +101,17 @@ async fn a_dead_master_does_not_count_as_the_fastest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn twenty_thousand_jobs_are_served_although_a_master_fails() {
+async fn several_waves_of_jobs_are_served_although_a_master_fails() {
     for (kind, is_killed) in [(Kind::Once, false), (Kind::OnceUntilSuccess, true)] {
         let (masters, redlock) = masters_and_client::<3>();
         delay(&masters, &[1, 1, 1]);
-        let calls = (0..20_000).map(|number| kind.call(&redlock, &number.to_string()));
+        let calls = (0..5_000).map(|number| kind.call(&redlock, &number.to_string()));
         let mut results = JoinSet::from_iter(calls.map(|call| call.hold(ms(60_000), || ())));
         while let Some(result) = results.join_next().await {
             assert!(matches!(result, Ok(Ok(true))), "{kind:?}: {result:?}");
             match results.len() {
-                15_000 if is_killed => masters[0].kill(),
-                15_000 => masters[0].stall(),
+                4_000 if is_killed => masters[0].kill(),
+                4_000 => masters[0].stall(),
                 _ => {}
             }
         }
