@@ -33,7 +33,8 @@ pub struct Run {
     /// Name of the lock. One that looks like a path is only a name: no file is used.
     name: String,
     /// How long to wait for the lock, such as 30s or 5m; a plain number is seconds. Default: `wait`
-    /// in the config file, or forever; but see --nonblock.
+    /// in the config file, or forever; but see --nonblock. If the wait ends while the command is still
+    /// connecting, it makes one more attempt. On masters that hang, that can add about 3s.
     #[arg(long, short, alias = "timeout", value_name = "DURATION", value_parser = wait_limit)]
     wait: Option<Duration>,
     /// Exit with 75 at once if the lock is held, but wait for masters that are away.
