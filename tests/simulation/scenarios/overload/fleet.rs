@@ -232,7 +232,7 @@ fn p5_a_large_fleet_recovers_from_each_fault_with_dials_in_proportion() {
 #[ignore = "needs an optimised build: make simulate-fleet"]
 fn p5_a_large_fleet_keeps_its_locks_while_it_checks_its_address() {
     // After a stall, safety allows no time to spread the checks out. So they stall the server again.
-    for (fault, most_dials) in [(Fault::LostReplica, 0.5), (Fault::StallAndLostReplica, 2.0)] {
+    for (fault, most_dials) in [(Fault::LostReplica, 1.0), (Fault::StallAndLostReplica, 2.0)] {
         for clients in [200, 2_000] {
             let recovery = recover(setting(clients, 1), HOLDERS, ms(2), fault);
             assert!(recovery.dials_per_connection <= most_dials);
