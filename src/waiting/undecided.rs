@@ -92,7 +92,8 @@ impl UndecidedRetries {
             timeout(left, watching).await.unwrap_or(Evidence::OutOfTime)
         } else {
             let began = Instant::now() - *elapsed;
-            let has_quorum = may_reach_quorum_now(&contender.target().masters, report, began).await;
+            let connecting = may_reach_quorum_now(&contender.target().masters, report, began);
+            let has_quorum = timeout(progress.attempt_timeout(), connecting).await == Ok(true);
             Evidence::Connections { has_quorum }
         }
     }

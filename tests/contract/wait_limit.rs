@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use redquorum::{HoldError, LockError, MemoryMaster, Wait};
+use redquorum::{HoldError, LockError, MemoryMaster, Redlock, Wait};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::harness::on_virtual_time;
 use crate::support::call::Call;
 use crate::support::kind::Kind;
+use crate::support::server::Server;
+use crate::support::wait;
 use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
 
 const WAIT: Duration = ms(200);
@@ -86,4 +88,15 @@ fn a_request_without_a_limit_outlasts_an_outage() {
             assert!(timeout(ms(1_000), held).await.unwrap().unwrap(), "{kind:?}");
         }
     });
+}
+
+#[tokio::test]
+async fn fail_if_busy_ends_with_its_wait_while_a_new_client_connects() {
+    let mut server = Server::start().await;
+    server.stop();
+    let builder = Redlock::builder().masters([server.url()]);
+    let redlock = builder.connect_timeout(10 * wait::LIMIT).build().unwrap();
+    let request = redlock.lock("a").fail_if_busy().wait(WAIT);
+    let refused = wait::finished(request.into_future()).await.unwrap_err();
+    assert!(matches!(refused, LockError::WaitedTooLong { .. }));
 }
