@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use redquorum::{HoldError, LockError, MemoryMaster, Redlock, Wait};
+use tokio::runtime::RuntimeFlavor::{CurrentThread, MultiThread};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::harness::on_virtual_time;
+use crate::harness::{on_real_servers, on_virtual_time};
 use crate::support::call::Call;
 use crate::support::kind::Kind;
-use crate::support::server::Server;
 use crate::support::wait;
-use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
+use crate::{assert_none, client, memory_masters, ms, occupy, prepare, waiting_kinds};
 
 const WAIT: Duration = ms(200);
 
@@ -90,13 +90,21 @@ fn a_request_without_a_limit_outlasts_an_outage() {
     });
 }
 
-#[tokio::test]
-async fn fail_if_busy_ends_with_its_wait_while_a_new_client_connects() {
-    let mut server = Server::start().await;
-    server.stop();
-    let builder = Redlock::builder().masters([server.url()]);
-    let redlock = builder.connect_timeout(10 * wait::LIMIT).build().unwrap();
-    let request = redlock.lock("a").fail_if_busy().wait(WAIT);
-    let refused = wait::finished(request.into_future()).await.unwrap_err();
-    assert!(matches!(refused, LockError::WaitedTooLong { .. }));
+#[test]
+fn fail_if_busy_ends_with_its_wait_while_a_new_client_connects() {
+    for (count, flavor) in [(1, CurrentThread), (3, MultiThread)] {
+        on_real_servers(count, flavor, async |fleet| {
+            fleet.iter_mut().for_each(|server| server.stop());
+            for kind in waiting_kinds() {
+                let builder = Redlock::builder().masters(fleet.urls());
+                let redlock = builder.connect_timeout(10 * wait::LIMIT).build().unwrap();
+                let mut call = kind.call(&redlock, "a");
+                call.fail_if_busy = true;
+                let refused = wait::finished(call.acquire(WAIT)).await.err();
+                let is_late = matches!(refused, Some(LockError::WaitedTooLong { .. }));
+                assert!(is_late, "{kind:?}: {refused:?}");
+            }
+            fleet.iter_mut().for_each(|server| server.cont());
+        });
+    }
 }
