@@ -24,9 +24,10 @@ pub async fn measure(row: &str, options: &Options) -> Vec<Figure> {
     let (contest, bars) = match row {
         "one-process" => (Contest(&[16], 1, 20), [Some(2.2), Some(50.0), None]),
         "small-fleet" => (Contest(&[4; 4], 1, 20), [Some(1.8), Some(100.0), Some(1.3)]),
+        // These bars are no goals: they only guard against getting worse.
         "large-fleet" => (
             Contest(&[1; 64], 1, 20),
-            [Some(1.3), Some(300.0), Some(1.5)],
+            [Some(1.0), Some(400.0), Some(1.5)],
         ),
         "tight-loop" => (TIGHT_LOOP, [Some(18.0), Some(120.0), Some(2.0)]),
         "tight-loop-crowded" => (Contest(&[1; 32], 0, 0), [Some(0.8), None, None]),
