@@ -33,7 +33,7 @@ pub(crate) struct WaitingRequest {
     became_first: Notify,
 }
 
-/// One request's request, which is removed when this is dropped.
+/// A request's entry, which is removed when this is dropped.
 pub(crate) struct MarkerWaiter<'a> {
     masters: &'a Masters,
     position: Position,

@@ -18,9 +18,9 @@
 //! credentials provider have one thread each. Another thread runs the timers of callers that have
 //! no runtime to rely on. DNS, files, credentials and TLS handshakes use temporary threads. Under a
 //! tight limit on threads, DNS, credentials and TLS wait up to half the [connect
-//! timeout](crate::Builder::connect_timeout) for a thread. If the system still refuses a thread, a warning
-//! or an error names the limit. The library installs no signal handler, panic hook, logger or
-//! recorder, and sets no environment variable.
+//! timeout](crate::Builder::connect_timeout) for a thread, and the read of a file up to 100 ms.
+//! If the system still refuses a thread, a warning or an error names the limit. The library
+//! installs no signal handler, panic hook, logger or recorder, and sets no environment variable.
 //!
 //! On Linux, a process may fork after `build()`; on macOS, a forked child that uses the library may
 //! abort. If the process has made requests, call [`settled`](crate::Redlock::settled) first, so that the
