@@ -386,6 +386,24 @@ async fn a_forbidden_request_leaves_the_queues_of_other_locks_in_use() {
     waiter.await.unwrap();
 }
 
+/// A refused command is sent again, and the next request could overtake it.
+#[tokio::test]
+async fn s07_only_the_first_command_is_refused_for_a_forbidden_queue() {
+    let fleet = Fleet::start(1).await;
+    let redlock = fleet.client().await;
+    fleet[0].run("ACL SETUSER default resetkeys ~a").await;
+    let read = || acquire(Kind::Shared.call(&redlock, "a"));
+    read().await.release().await.unwrap();
+    assert!(denied(&fleet[0]).await > 0);
+    fleet[0].run("ACL LOG RESET").await;
+    for _ in 0..64 {
+        drop(read().await);
+        drop(redlock.lock("a").try_once().await.unwrap());
+    }
+    redlock.settled().await;
+    assert_eq!(denied(&fleet[0]).await, 0);
+}
+
 #[tokio::test]
 async fn permits_are_queued_for_without_the_permission_for_mget() {
     let fleet = Fleet::start(1).await;
