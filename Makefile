@@ -104,7 +104,7 @@ docs: ## Build the documentation; a warning is an error
 	@scripts/need cc libssl
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked -p redquorum --no-deps --all-features
 
-features: ## Compile with each feature alone
+features: ## Compile with each feature alone, except those of `make tls`
 	scripts/check-features
 
 msrv: ## Build the library and the command with the oldest Rust and dependencies that they allow

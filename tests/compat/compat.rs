@@ -1,6 +1,7 @@
 //! Compatibility with earlier releases and other libraries, and the manual's ways to port a service.
 //! `make interop` builds the releases, installs the libraries and runs these tests.
 
+mod frameworks;
 mod other_libraries {
     mod python;
     mod rslock;

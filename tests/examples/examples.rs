@@ -16,7 +16,6 @@ mod guarded_update;
 mod basic;
 mod checkout;
 mod fencing;
-mod frameworks;
 mod helpers;
 mod hosts;
 mod job;

@@ -1,6 +1,6 @@
 //! Natural sections that don't compile. `scripts/check-mistakes` checks that
 //! `docs/troubleshooting.md` has the compiler's message for each.
-//! `tests/examples/frameworks.rs` has the remedies.
+//! `tests/compat/frameworks.rs` has the remedies.
 
 use redquorum::{HoldError, LeaseHandle, Redlock};
 

@@ -158,7 +158,7 @@ fn axum_accepts_the_handlers() {
     assert!(router.has_routes());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn each_section_returns_its_value_its_error_or_that_the_lock_is_busy() {
     let builder = Redlock::builder().memory_masters([&MemoryMaster::new("m1")]);
     let redlock = builder.wait(Wait::No).connect().await.unwrap();
