@@ -521,7 +521,7 @@ fn deep_s16_a_ticket_must_go_only_to_masters_that_confirmed_in_time() {
 
 #[test]
 #[ignore = "deep: make model"]
-fn deep_s26_a_long_ticket_is_resumed_once_if_a_minority_restarts() {
+fn deep_s26_a_lasting_ticket_is_resumed_once_if_a_minority_restarts() {
     LONG_TICKET.holds();
     HandOver {
         mistake: Some(Mistake::TrustsRestartedMasters),
@@ -534,7 +534,7 @@ fn deep_s26_a_long_ticket_is_resumed_once_if_a_minority_restarts() {
 /// cleanly.
 #[test]
 #[ignore = "deep: make model"]
-fn deep_s26_a_quorum_of_old_snapshots_revives_a_long_ticket_but_gives_no_second_holder() {
+fn deep_s26_a_quorum_of_old_snapshots_revives_a_lasting_ticket_but_gives_no_second_holder() {
     let forgetful = HandOver {
         restarts: 2,
         ..LONG_TICKET
