@@ -5,6 +5,8 @@
 export PATH := $(PATH):$(CURDIR)/target/valkey
 
 UNOPTIMISED = --config .cargo/unoptimised.toml
+# The demo and the quick tests share a build. They need neither TLS nor an optimised redis crate.
+QUICK_BUILD = --no-default-features --config=profile.dev.package.redis.opt-level=0
 # Keeps the library's debug assertions in a release build.
 ASSERTIONS = --config profile.release.package.redquorum.debug-assertions=true
 # Benchmarks run in benches/, so they need an absolute path. `abspath` would split it at a space.
@@ -15,11 +17,11 @@ help: ## List the targets
 
 demo: ## Run the demo on five local masters
 	@scripts/need redis-server cc
-	CARGO_INCREMENTAL=0 cargo run --locked --example demo -- $(ARGS)
+	CARGO_INCREMENTAL=0 cargo run --locked $(QUICK_BUILD) --example demo -- $(ARGS)
 
 test: ## Run the quick tests on local masters; ALL=1 runs all suites
 	@scripts/need redis-server cc openssl $(if $(ALL),jq)
-	@ALL=$(ALL) scripts/test
+	@ALL=$(ALL) scripts/test $(if $(filter 1,$(ALL)),,$(QUICK_BUILD))
 
 test-root: ## Run the tests that need root on Linux, with sudo unless you are root
 	scripts/test-root
