@@ -22,7 +22,8 @@ x-node: &node
       exec redis-server --bind 127.0.0.1 --port $$PORT --save "" $$bus --cluster-enabled yes --cluster-require-full-coverage no --cluster-node-timeout 5000
   healthcheck:
     test: ["CMD", "sh", "-c", "redis-cli -p $$PORT ping"]
-    interval: 1s
+    # Each check starts a process in the container, which costs far more CPU than an idle server.
+    interval: 5s
     timeout: 2s
     retries: 30
 

@@ -12,7 +12,8 @@ x-master: &master
   networks: [masters]
   healthcheck:
     test: ["CMD", "redis-cli", "ping"]
-    interval: 1s
+    # Each check starts a process in the container, which costs far more CPU than an idle server.
+    interval: 5s
     timeout: 2s
     retries: 30
 
