@@ -142,7 +142,9 @@ async fn a_quarantine_does_not_hide_that_the_new_primary_lacks_replicas() {
 
 /// The primary hangs, is replaced, and resumes without hearing that its replica has left.
 async fn assert_leaves_a_cut_off_primary(replicas: usize) {
-    let mut old = Server::start_with(&["--repl-timeout", "3600"]).await;
+    // For a diskless sync, Redis 8 needs a second connection, which the pipe doesn't carry.
+    let settings = ["--repl-timeout", "3600", "--repl-diskless-sync", "no"];
+    let mut old = Server::start_with(&settings).await;
     let (new, other) = tokio::join!(Server::start(), Server::start());
     let replication = HalfOpenPipe::to(old.addr()).await;
     new.run(&format!("REPLICAOF 127.0.0.1 {}", replication.port))
