@@ -1,0 +1,118 @@
+//! An ACL that forbids a lock's queue, or some of a waiter's commands.
+
+use std::time::Instant;
+
+use futures::future::join_all;
+
+use super::{denied, documented, redlock, set_user};
+use crate::support;
+use crate::support::client::{connect, patient};
+use crate::support::fleet::Fleet;
+use crate::support::kind::Kind::{self, Plain};
+use crate::support::server::Server;
+use crate::support::time::SECOND;
+use crate::support::wait::{LIMIT, eventually};
+use crate::waiting::helpers::without_polls;
+use crate::waiting::{acquire, call, spawn, until_queued};
+
+#[tokio::test]
+async fn who_may_neither_queue_nor_load_scripts_releases_locks() {
+    let server = Server::start().await;
+    let withheld = ["~{lock:*", "+script|load"];
+    let mut rules = documented(0);
+    rules.retain(|word| !withheld.contains(word));
+    set_user(&server, &rules).await;
+    let redlock = redlock(&server);
+    for _ in 0..2 {
+        server.run("SCRIPT FLUSH").await;
+        let lock = redlock.lock("a").await.unwrap();
+        lock.release().await.unwrap();
+        let keys = server.keys().await;
+        assert!(!keys.contains(&b"lock:a".to_vec()), "{keys:?}");
+    }
+}
+
+/// Each process has the lock's queue on one master, and probes that master while it waits.
+#[tokio::test]
+async fn a_waiter_keeps_its_queue_although_the_acl_denies_its_probe() {
+    let fleet = Fleet::start(3).await;
+    for server in fleet.iter() {
+        let mut rules = documented(0);
+        rules.retain(|word| !word.starts_with('~'));
+        rules.extend(["~lock:orders:*", "~{lock:orders:*"]);
+        set_user(server, &rules).await;
+    }
+    let urls = fleet
+        .iter()
+        .map(|server| format!("redis://redquorum:password@{}", server.addr()));
+    let builder = patient(support::builder().masters(urls).key_prefix("lock:"));
+    let (holder, waiter) = (connect(builder.clone()).await, connect(builder).await);
+    let held = holder.lock("orders:7").auto_extend().await.unwrap();
+    let joins = async || {
+        let each = join_all(fleet.iter().map(|server| server.commandstats("zadd"))).await;
+        each.iter().sum::<u64>()
+    };
+    let began = Instant::now();
+    let waiting = tokio::spawn(waiter.lock("orders:7").wait(LIMIT).into_future());
+    eventually("it has polled", async || joins().await >= 4).await;
+    // It joins again once a second, and at once if its master seems to hang.
+    assert!(began.elapsed() > SECOND, "{:?}", began.elapsed());
+    held.release().await.unwrap();
+    drop(waiting.await.unwrap().unwrap());
+}
+
+#[tokio::test]
+async fn a_forbidden_request_leaves_the_queues_of_other_locks_in_use() {
+    let fleet = Fleet::start(1).await;
+    let here = fleet.client().await;
+    let there = without_polls(&fleet).await;
+    // `half` may be locked, but has no queue.
+    let rules = "resetkeys ~Plain ~{Plain}* ~half";
+    fleet[0].run(&format!("ACL SETUSER default {rules}")).await;
+    for redlock in [&here, &there] {
+        for kind in Kind::ALL {
+            let refused = kind.call(redlock, "forbidden").hold(LIMIT, || ()).await;
+            assert!(refused.is_err(), "{kind:?}");
+        }
+        let share = acquire(Kind::Shared.call(redlock, "half")).await;
+        share.release().await.unwrap();
+    }
+    let held = acquire(call(Plain, &here)).await;
+    let waiter = spawn(call(Plain, &there));
+    until_queued(&fleet, Plain, 1).await;
+    drop(held);
+    waiter.await.unwrap();
+}
+
+/// A refused command is sent again, and the next request could overtake it.
+#[tokio::test]
+async fn s07_only_the_first_command_is_refused_for_a_forbidden_queue() {
+    let fleet = Fleet::start(1).await;
+    let redlock = fleet.client().await;
+    fleet[0].run("ACL SETUSER default resetkeys ~a").await;
+    let read = || acquire(Kind::Shared.call(&redlock, "a"));
+    read().await.release().await.unwrap();
+    assert!(denied(&fleet[0]).await > 0);
+    fleet[0].run("ACL LOG RESET").await;
+    for _ in 0..64 {
+        drop(read().await);
+        drop(redlock.lock("a").try_once().await.unwrap());
+    }
+    redlock.settled().await;
+    assert_eq!(denied(&fleet[0]).await, 0);
+}
+
+#[tokio::test]
+async fn permits_are_queued_for_without_the_permission_for_mget() {
+    let fleet = Fleet::start(1).await;
+    let permit = call(Kind::OneOf, &without_polls(&fleet).await).size(3);
+    fleet[0].run("ACL SETUSER default -mget").await;
+    let mut held = Vec::new();
+    for _ in 0..3 {
+        held.push(acquire(permit.clone()).await);
+    }
+    let waiter = spawn(permit);
+    until_queued(&fleet, Kind::OneOf, 1).await;
+    held.pop();
+    waiter.await.unwrap();
+}
