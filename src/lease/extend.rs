@@ -1,11 +1,10 @@
 //! Extends a lock in one *round*: sends the command to all masters, and counts their votes (S9,
 //! S10). The round also *repairs* the lock: it puts the key back on masters that lack it.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::stale::{StaleKeyRemoval, remove_stale_keys};
+use super::stale::remove_stale_keys;
 use super::{LeaseState, LossReason, monitor};
 use crate::coordinator::Masters;
 use crate::core::record::{Extension, ExtensionReply};
@@ -198,7 +197,7 @@ pub(crate) async fn repair(lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> b
 
 /// Runs one extension round, and renews or ends the lease as the votes say. The round can fail
 /// because a restarted or failed-over master still has a former holder's key. This function then
-/// deletes such *stale* keys, and runs one more round (S24).
+/// deletes such *stale* keys, at most once on each master, and repeats the round (S24).
 async fn run_extension(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -207,7 +206,7 @@ async fn run_extension(
     purpose: Purpose,
 ) -> Result<Duration, ExtendError> {
     let key = &lease.claim.key;
-    let mut may_remove_stale_keys = true;
+    let mut cleared = MasterSet::EMPTY;
     loop {
         let sent = lease.claim.extend(masters, terms, lease.lease());
         let Some((extension, sets, mut replies)) = sent else {
@@ -237,19 +236,22 @@ async fn run_extension(
         }
         counter.review(&mut replies);
         let refusers = counter.extension.voted_no;
-        if !refusers.is_empty() && mem::take(&mut may_remove_stale_keys) {
+        if !refusers.without(cleared).is_empty() {
             // A no may be due to a former holder's key. Look for such stale keys on every master
             // that has not said yes, even if it has not answered yet, because the next round may
             // need its vote.
-            let not_extended = masters.every().without(replies.agreed());
-            let removal = Box::pin(remove_stale_keys(lease, masters, not_extended, refusers)).await;
+            let among = masters.every().without(replies.agreed()).without(cleared);
+            let removal = remove_stale_keys(lease, masters, &counter.extension, among);
+            let stale = Box::pin(removal).await;
             let may_repeat = purpose == Purpose::Repair || lease.may_extend();
-            if removal == StaleKeyRemoval::Done && may_repeat {
+            if !stale.cleared.is_empty() && may_repeat {
+                cleared = cleared.union(stale.cleared);
                 continue;
             }
-            // If a stale key may have caused a no, the votes don't prove that the lock is lost.
+            // If a stale key may have caused a no, that vote does not prove that the lock is lost.
+            let proven = refusers.without(stale.cleared).without(stale.pending);
             let is_gone = verdict == ExtendVerdict::Lost(LeaseLoss::Gone);
-            if is_gone && removal != StaleKeyRemoval::NothingStale {
+            if is_gone && !masters.settings.quorum.is_blocked_by(proven.len()) {
                 verdict = ExtendVerdict::Unknown;
             }
         }

@@ -21,58 +21,64 @@ use super::LeaseState;
 use super::extend::background_timeout;
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
+use crate::core::record::Extension;
 use crate::format::token::Token;
 use crate::format::value::Value;
 use crate::master::read::{Content, Query};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
 
-/// The result of removing stale keys. The variants are ordered, so that `max` combines the results
-/// of several masters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum StaleKeyRemoval {
-    NothingStale,
-    /// The removal must be tried again in the next extension: the server is slow, or refuses writes
-    /// until it has a replica.
-    RetryLater,
-    /// At least one master no longer has a stale key, so the extension is worth repeating at once.
-    Done,
+/// The masters whose no may be due to a stale key, and so does not prove that the lock is lost.
+pub(super) struct StaleKeys {
+    /// Nothing is in the way any more, so the extension is worth repeating at once.
+    pub(super) cleared: MasterSet,
+    /// The removal must be tried again: the server is slow, or refuses writes until it has a
+    /// replica.
+    pub(super) pending: MasterSet,
 }
 
-/// Removes former holders' keys from the masters in `among`, which have not extended our key.
-/// `refusers` are the masters that voted no.
+/// The result on one master.
+enum Removal {
+    NothingStale,
+    Pending,
+    Cleared,
+}
+
+/// Removes former holders' keys from the masters in `among`, which have not confirmed `extension`.
 pub(super) async fn remove_stale_keys(
     lease: &LeaseState,
     masters: &Arc<Masters>,
+    extension: &Extension,
     among: MasterSet,
-    refusers: MasterSet,
-) -> StaleKeyRemoval {
+) -> StaleKeys {
+    let refusers = extension.voted_no.intersection(among);
+    let to_clean = among.intersection(masters_safe_to_clean(lease, masters));
     // A restarted or failed-over master may stop answering right after it has voted no. We then
-    // can't read its key to prove that the key is stale. In that case `fallback` makes the result
-    // at least `RetryLater`.
+    // can't read its key to prove that the key is stale.
     let reclaimable = lease.with_record(|record, now| record.reclaimable(&**masters, now));
-    let mut refusers = refusers.intersection(reclaimable).iter();
-    let fallback = if refusers.any(|master| masters.all[master].outage().is_some()) {
-        StaleKeyRemoval::RetryLater
-    } else {
-        StaleKeyRemoval::NothingStale
-    };
-    let among = among.intersection(masters_safe_to_clean(lease, masters));
-    let removals = among
+    let has_outage = |master: usize| masters.all[master].outage().is_some();
+    let silent = MasterSet::of(masters.all.len(), has_outage);
+    let mut pending = refusers.intersection(reclaimable).intersection(silent);
+    // Another extension may have put our key back since the refusal. This check comes last, because
+    // another thread can do that at any time, and the master then drops out of the sets above.
+    let lacking = lease.with_record(|record, now| record.without_grant(&**masters, now));
+    let mut cleared = refusers.intersection(extension.set_first).without(lacking);
+
+    let removals = to_clean
         .iter()
         .map(|master| remove_stale_key(lease, masters, master));
-    join_all(removals)
-        .await
-        .into_iter()
-        .fold(fallback, Ord::max)
+    for (removal, master) in join_all(removals).await.into_iter().zip(to_clean.iter()) {
+        match removal {
+            Removal::NothingStale => {}
+            Removal::Pending => _ = pending.insert(master),
+            Removal::Cleared => _ = cleared.insert(master),
+        }
+    }
+    StaleKeys { cleared, pending }
 }
 
 /// Reads the key on one master, and deletes the tokens in it that are provably stale.
-async fn remove_stale_key(
-    lease: &LeaseState,
-    masters: &Arc<Masters>,
-    master: usize,
-) -> StaleKeyRemoval {
+async fn remove_stale_key(lease: &LeaseState, masters: &Arc<Masters>, master: usize) -> Removal {
     let key = &lease.claim.key;
     let own = lease.claim.token();
     let query = Query {
@@ -82,13 +88,8 @@ async fn remove_stale_key(
         timeout: background_timeout(lease, masters),
     };
     let Ok(Ok(contents)) = timeout(query.timeout, masters.all[master].read(query)).await else {
-        return StaleKeyRemoval::RetryLater;
+        return Removal::Pending;
     };
-    let is_shared = matches!(contents[0], Content::Shared(_));
-    // Other readers' tokens are no obstacle to a read lock.
-    if is_shared && own.is_shared() {
-        return StaleKeyRemoval::NothingStale;
-    }
     // Delete nothing if a client with `max_pause` has let this new server grant locks early,
     // because the token that we have read may then be valid. Such a client sets a flag on the
     // server before it writes its token, and `has_voted_early` reads that flag. We read the flag
@@ -96,15 +97,21 @@ async fn remove_stale_key(
     let has_voted_early = masters.all[master].has_voted_early(query.timeout);
     match timeout(query.timeout, has_voted_early).await {
         Ok(Ok(false)) => {}
-        Ok(Ok(true)) => return StaleKeyRemoval::NothingStale,
-        Ok(Err(_)) | Err(_) => return StaleKeyRemoval::RetryLater,
+        Ok(Ok(true)) => return Removal::NothingStale,
+        Ok(Err(_)) | Err(_) => return Removal::Pending,
     }
     // Check again that our lease is valid, and that the time for which this master's previous
     // server granted us the lock has not ended. If both have outlasted the read, nobody else can
     // hold the lock here. Otherwise the tokens that we have read may not be stale.
     if !masters_safe_to_clean(lease, masters).contains(master) {
-        return StaleKeyRemoval::RetryLater;
+        return Removal::Pending;
     }
+    // Since the refusal, the stale key may have expired. Or another reader, or another extension of
+    // this lock, has replaced it.
+    if has_room(&contents[0], own) {
+        return Removal::Cleared;
+    }
+    let is_shared = matches!(contents[0], Content::Shared(_));
     // A value that this library has not written may be an application's data, so it stays.
     let tokens = contents[0].shares().iter().map(|share| &share.token);
     let stale = tokens.filter(|token| *token != own.as_str() && !Value::is_foreign(token));
@@ -120,14 +127,22 @@ async fn remove_stale_key(
         .map(|release| release.await_replies(limit, |_| true));
     join_all(replied).await;
     let is_unconfirmed = |release: &Replies| release.answer(master).is_none();
-    // If the key has expired since the master's refusal, there was nothing to delete. That counts
-    // as `Done`, because the key is out of the way too.
-    if releases.is_empty() && !matches!(contents[0], Content::Free) {
-        StaleKeyRemoval::NothingStale
+    if releases.is_empty() {
+        Removal::NothingStale
     } else if releases.iter().any(is_unconfirmed) {
-        StaleKeyRemoval::RetryLater
+        Removal::Pending
     } else {
-        StaleKeyRemoval::Done
+        Removal::Cleared
+    }
+}
+
+/// Whether a key with this content can take our token, or has it already.
+fn has_room(content: &Content, own: &Token) -> bool {
+    match content {
+        Content::Free => true,
+        Content::Shared(_) => own.is_shared(),
+        Content::Exclusive(holder) => holder.token == own.as_str(),
+        Content::Data | Content::NoExpiry | Content::Queue(_) => false,
     }
 }
 
