@@ -29,6 +29,7 @@ use crate::master::{Action, Command};
 use crate::round::replies::Replies;
 
 /// The masters whose no may be due to a stale key, and so does not prove that the lock is lost.
+#[derive(Default)]
 pub(super) struct StaleKeys {
     /// Nothing is in the way any more, so the extension is worth repeating at once.
     pub(super) cleared: MasterSet,
@@ -63,6 +64,12 @@ pub(super) async fn remove_stale_keys(
     // another thread can do that at any time, and the master then drops out of the sets above.
     let lacking = lease.with_record(|record, now| record.without_grant(&**masters, now));
     let mut cleared = refusers.intersection(extension.set_first).without(lacking);
+    // If the other refusals prove the loss, the holder must learn of it without delay.
+    let doubtful = to_clean.union(pending).union(cleared);
+    let proven = extension.voted_no.without(doubtful);
+    if masters.settings.quorum.is_blocked_by(proven.len()) {
+        return StaleKeys::default();
+    }
 
     let removals = to_clean
         .iter()

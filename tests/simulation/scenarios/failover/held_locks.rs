@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::run_first;
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{BEGIN, Simulation, find_failover, set_delays, with_two_sets};
-use crate::engine::network::Set;
+use crate::engine::network::{Health, Set};
 use crate::scenarios::run_until_true;
 use crate::workload::failover_plan::{Kind, Plan, Route};
 use crate::workload::setting::Setting;
@@ -192,4 +192,22 @@ fn s24_stale_keys_on_a_silent_majority_end_no_lock() {
         set_delays(&sim.world, [0; 3]);
         assert_kept(&mut sim, is_kept);
     }
+}
+
+#[test]
+fn s24_a_proven_loss_does_not_wait_for_a_restarted_master_that_hangs() {
+    let mut sim = with_two_sets(3);
+    // A read lock learns of a deletion only in a round, here the repair of `m2`.
+    let mut is_kept = hold(&mut sim, 0, true);
+    sim.run_until(1_000);
+    sim.world.masters[0].run("DEL r0");
+    sim.world.masters[1].run("DEL r0");
+    sim.world.restart(2..3);
+    sim.world.masters[2].plant("r0", STALE);
+    run_until_true(&mut sim, 1_000..1_050, |sim| {
+        !sim.lines(&["to m2", " r0 ", "WRONGTYPE"]).is_empty()
+    });
+    sim.world.set_health(2, Health::Stalled);
+    sim.run_until(1_200);
+    assert_eq!(is_kept.try_recv(), Ok(false));
 }
