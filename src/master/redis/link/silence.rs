@@ -32,8 +32,9 @@ pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
             after = tracing::field::debug(since.elapsed()),
             "it answers again"
         );
-        let is_too_slow = link.queue().liveness.is_too_slow_for_parked();
-        if is_too_slow && let Some(fault) = link.outage() {
+        if would_refuse_parked(link)
+            && let Some(fault) = link.outage()
+        {
             link.queue().parked.refuse(|_| true, &fault);
         }
         link.report(Event::CaughtUp);
@@ -59,15 +60,32 @@ async fn measure_round_trip(link: &Link, session: &Session) -> RedisResult<()> {
         Duration::MAX
     };
     // If the first answer is slow, it may only show how long the server was stalled.
-    let mut limit = reply_timeout(link.queue().liveness.round_trip());
-    while took > limit {
-        link.report(Event::Replied);
-        took = ping(&session.connection).await?;
-        link.report(Event::Measured(took));
-        limit = link.timeouts.behind;
+    let usual = reply_timeout(link.queue().liveness.round_trip());
+    if took > usual {
+        took = ping_again(link, session).await?;
+        // A second stall may have delayed this answer, so check it before it fails any attempts.
+        if took > usual && would_refuse_parked(link) {
+            took = ping_again(link, session).await?;
+        }
+        while took > link.timeouts.behind {
+            took = ping_again(link, session).await?;
+        }
     }
     link.report(Event::Measured(took));
     Ok(())
+}
+
+/// Reports the answer that has just come, and measures another round trip.
+async fn ping_again(link: &Link, session: &Session) -> RedisResult<Duration> {
+    link.report(Event::Replied);
+    let took = ping(&session.connection).await?;
+    link.report(Event::Measured(took));
+    Ok(took)
+}
+
+fn would_refuse_parked(link: &Link) -> bool {
+    let queue = link.queue();
+    !queue.parked.is_empty() && queue.liveness.is_too_slow_for_parked()
 }
 
 /// Dials trials while the session is silent. Returns a trial connection that has been answered

@@ -188,3 +188,22 @@ fn p5_the_reply_to_a_query_shows_that_a_connection_is_in_use() {
         held.try_recv().unwrap().unwrap();
     }
 }
+
+/// The second stall delays the `PING` that measures the master, which must not count as slow for that.
+#[test]
+fn p2_a_short_stall_right_after_a_long_one_fails_no_request() {
+    for length in [100, 400, 700] {
+        let mut sim = Simulation::of(1);
+        let mut second = sim.start(0, async |redlock| {
+            sleep(ms(10)).await;
+            redlock.lock("a").try_once().await.unwrap_err();
+            sleep(ms(500)).await;
+            redlock.lock("b").try_once().await.map(drop)
+        });
+        stall(&mut sim, 5, 1_500);
+        stall(&mut sim, 1_501, 1_501 + length);
+        sim.run_until(3_000);
+        let result = second.try_recv().unwrap();
+        assert!(result.is_ok(), "{length}: {result:?}");
+    }
+}
