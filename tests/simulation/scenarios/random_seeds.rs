@@ -291,7 +291,10 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     let rare_exemptions = [6083, 7235];
     // The votes of `fail_if_busy` requests stay split for a whole timeout.
     let long_ties = [658, 1186, 1430];
+    // Both sets of connections find that an address has moved, and readers pass a reconnecting writer.
+    let lost_connections = [3719, 6229];
     let seeds = (0..150)
+        .chain(lost_connections)
         .chain(long_ties)
         .chain(resting_leaders)
         .chain(little_validity)

@@ -21,7 +21,7 @@ use crate::engine::clock::{ms, now};
 use crate::engine::master::Master;
 use crate::engine::network::{Health, Packet};
 use crate::engine::world::World;
-use crate::workload::lock_spec::LockSpec;
+use crate::workload::lock_spec::{Kind, LockSpec};
 
 /// How long a lock may stay free beside a waiter, without timeouts: a lost notification costs a
 /// poll (S19), and so does a dead process at the head of the queue.
@@ -67,6 +67,7 @@ pub(crate) struct Waiter {
 
 struct Overtaker {
     client: usize,
+    kind: Kind,
     since: Duration,
     served: Duration,
 }
@@ -222,6 +223,7 @@ impl Waiter {
         let mut overtakers = self.overtakers.borrow_mut();
         overtakers.push(Overtaker {
             client: other.client,
+            kind: other.spec.kind,
             since: other.since,
             served: now(),
         });
@@ -243,11 +245,19 @@ impl Waiter {
         let from = other.since - LONGEST_IDLE;
         let to = other.served;
         let works = |master: &Master| self.can_use(world, master, from, to, exempt);
-        let others_view = world.view(other.client, self.spec.ttl);
+        let is_cut_off = |client: usize, master: &Master| {
+            let view = world.view(client, self.spec.ttl);
+            let status = view.span(master, other.since, to).worst;
+            status.is_half_open && status.health == Health::Down
+        };
+        let reader_passes_writer = other.kind == Kind::Shared && self.spec.kind != Kind::Shared;
         let is_hidden = |master: &Master| {
-            let status = others_view.span(master, other.since, to).worst;
-            let is_cut_off = status.is_half_open && status.health == Health::Down;
-            works(master) && exempt.excuse(Exemption::HiddenQueue, is_cut_off)
+            let is_unseen = if is_cut_off(other.client, master) {
+                works(master)
+            } else {
+                reader_passes_writer && is_cut_off(self.client, master)
+            };
+            exempt.excuse(Exemption::HiddenQueue, is_unseen)
         };
         world.quorum(works).is_some() && !world.masters.iter().any(is_hidden)
     }

@@ -27,13 +27,17 @@ impl Network {
         // A check that has found another server makes the client's other set check once too.
         let has_moved = |id: &mut usize| {
             let check = &self.connections[*id];
-            check.set != self.dialing && check.ready_at.is_some()
+            check.set != self.dialing && check.answered_at.is_some()
         };
         if self.paths[client][master]
             .address_check
             .take_if(has_moved)
             .is_some()
         {
+            // If this set's server is gone, its check finds another server too.
+            if oldest.is_some_and(|oldest| oldest.closed_by_master || oldest.flaw.loses()) {
+                self.paths[client][master].address_check = Some(self.connections.len());
+            }
             return;
         }
         // The second connection of a dial may come after the silence has ended.
