@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::slice;
 use std::sync::Arc;
 
-use futures::future::try_join_all;
+use futures::future::{FutureExt, TryFutureExt, try_join_all};
 use tokio::runtime::Handle;
 
 use crate::api::finish::finish;
@@ -38,7 +38,7 @@ impl<K: Kind> Request<K> {
             // should stay small.
             Box::pin(K::acquire(self, &progress)).await
         }));
-        finish(self.coordinator.clock, request, Result::is_ok).await
+        finish(&self.coordinator.clock, request, Result::is_ok).await
     }
 
     /// Runs `acquire` inside a tracing span, cancels `acquire` at a shutdown, and records the
@@ -120,15 +120,12 @@ impl<K> Request<K> {
         progress: &WaitProgress,
     ) -> Result<Guard, LockError> {
         let run = || async move {
-            let guard = match waiting::acquire(contender, progress).await {
-                Ok(lease) => Guard::new(lease),
-                Err(error) => {
-                    // If the lock is taken, find out for the error who holds it, or whether the key
-                    // holds an application's data.
-                    let explained = Box::pin(explain_refusal(contender, progress, error));
-                    return Err(explained.await.into());
-                }
-            };
+            // If the lock is taken, find out for the error who holds it, or whether the key holds
+            // an application's data. A `match` would reserve room for the error during the wait.
+            let lease = waiting::acquire(contender, progress)
+                .or_else(|error| Box::pin(explain_refusal(contender, progress, error)).map(Err))
+                .await?;
+            let guard = Guard::new(lease);
             self.apply_hold_options(slice::from_ref(&guard), progress)
                 .await?;
             Ok(guard)

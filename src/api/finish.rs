@@ -7,16 +7,17 @@ use crate::runtime::log;
 use crate::runtime::receipt::Receipts;
 
 /// Runs a call. Unless its output `has_lock`, then waits a moment until the call's releases are
-/// written to the sockets, and the lines so far to the log.
+/// written to the sockets, and the lines so far to the log. The clock is borrowed because every
+/// waiting request contains this future.
 pub(crate) async fn finish<F: Future>(
-    clock: Clock,
+    clock: &Clock,
     call: Pin<&mut F>,
     has_lock: impl FnOnce(&F::Output) -> bool,
 ) -> F::Output {
     let (output, receipts) = Receipts::collect(call).await;
     if !has_lock(&output) {
         receipts.written().await;
-        log::catch_up(clock).await;
+        log::catch_up(*clock).await;
     }
     output
 }

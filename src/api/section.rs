@@ -153,7 +153,7 @@ pub(crate) async fn release_after_section<T>(
         Ok(value) => value,
         Err(error) => {
             let clock = guards[0].lease_state().masters().clock;
-            finish(clock, pin!(async { drop(guards) }), |()| false).await;
+            finish(&clock, pin!(async { drop(guards) }), |()| false).await;
             log::wait_after_release(clock, matches!(error, HoldError::Lost { .. })).await;
             return Err(error);
         }

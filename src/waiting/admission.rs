@@ -52,12 +52,15 @@ pub(crate) async fn enter_early(
     activity: &Activity,
     progress: &WaitProgress,
 ) -> Result<(), LockError> {
-    if activity.users.len() > LARGEST_WAVE
-        && let Ok(runtime) = Handle::try_current()
-    {
-        enter(&coordinator.masters(&runtime), progress).await?;
+    if activity.users.len() <= LARGEST_WAVE {
+        return Ok(());
     }
-    Ok(())
+    let masters = match Handle::try_current() {
+        Ok(runtime) => coordinator.masters(&runtime),
+        // The request reports the missing runtime when it is validated.
+        Err(_) => return Ok(()),
+    };
+    enter(&masters, progress).await
 }
 
 /// Only attempts show an outage. So a request must try in the last second of its wait, and always if

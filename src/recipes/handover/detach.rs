@@ -107,7 +107,7 @@ impl Guard {
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
         let clock = self.lease_state().masters().clock;
         let has_lock = |result: &_| !matches!(result, Err(DetachError::Lost { .. }));
-        finish(clock, pin!(self.swap_for_ticket(ttl)), has_lock).await
+        finish(&clock, pin!(self.swap_for_ticket(ttl)), has_lock).await
     }
 
     async fn swap_for_ticket(self, ttl: Duration) -> Result<Ticket, DetachError> {

@@ -381,7 +381,7 @@ impl<K: Kind> Once<K> {
         // the marker and skips the job (S25).
         if self.until_success && has_succeeded {
             let committing = pin!(commit_success(marker, guards));
-            guards = finish(self.request.coordinator.clock, committing, Result::is_ok).await?;
+            guards = finish(&self.request.coordinator.clock, committing, Result::is_ok).await?;
         }
         merge_errors(release_after_section(guards, ended).await).map(Outcome::Ran)
     }

@@ -53,7 +53,7 @@ impl<G: GuardSet> PreparedRun<G> {
     /// started.
     pub(super) async fn commit(self) -> Result<(G, Marker), LockError> {
         let clock = self.lease().masters().clock;
-        finish(clock, pin!(self.commit_or_release()), Result::is_ok).await
+        finish(&clock, pin!(self.commit_or_release()), Result::is_ok).await
     }
 
     async fn commit_or_release(mut self) -> Result<(G, Marker), LockError> {
@@ -82,7 +82,7 @@ impl<K: Kind> Once<K> {
             Box::pin(self.lock_and_decide(requested, &progress)).await
         }));
         let has_lock = |prepared: &_| matches!(prepared, Ok(Some(_)));
-        finish(request.coordinator.clock, preparing, has_lock).await
+        finish(&request.coordinator.clock, preparing, has_lock).await
     }
 
     /// Acquires the lock, and decides whether the job runs. Retries until the request's wait or
