@@ -118,7 +118,7 @@ licences: ## Check the licences and sources of the dependencies with cargo-deny
 platforms: ## Type-check everything for macOS, and the library for Windows
 	scripts/check-platforms
 
-bench: ## Compare with the baseline and other libraries (30 minutes); OUT=dir for files of figures
+bench: ## Compare with the baseline and other libraries (40 minutes); OUT=dir for files of figures
 	@scripts/need redis-server cc
 	cargo bench --locked -p redquorum-benches --bench compare -- $(OUT_OPTION)
 	cargo bench --locked -p redquorum-benches --bench contention -- $(OUT_OPTION)
