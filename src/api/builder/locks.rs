@@ -55,7 +55,7 @@ impl Builder {
     ///
     /// [`inspect`](crate::Redlock::inspect) shows the label. The label also appears in the error
     /// that another client gets for a busy lock, if that client has waited for the lock or has a
-    /// label too.
+    /// label too. A request for a semaphore's permit gets the label only if it has waited.
     pub fn owner(mut self, label: impl Into<String>) -> Self {
         self.settings.owner = Some(label.into());
         self
