@@ -248,8 +248,11 @@ impl Report {
     #[track_caller]
     pub fn assert_granted_within(&self, limit: Duration) {
         self.assert_all_granted();
-        let longest = self.all().max_by_key(|it| it.took).unwrap();
-        assert!(longest.took <= limit, "over {limit:?}: {longest:?}");
+        // The whole list shows whether one request, one connection or all clients were slow.
+        let mut slow = Vec::from_iter(self.all().filter(|it| it.took > limit));
+        slow.sort_by_key(|it| it.began);
+        let lines = Vec::from_iter(slow.iter().map(|it| format!("{it:?}")));
+        assert!(slow.is_empty(), "over {limit:?}:\n{}", lines.join("\n"));
     }
 
     #[track_caller]
