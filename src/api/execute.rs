@@ -150,7 +150,9 @@ impl<K> Request<K> {
             ..
         } = self.options;
         let limits = WaitLimits::new(wait, retry, max_outage, fail_if_busy)?;
-        Ok(WaitProgress::begin(limits, &self.coordinator))
+        // `target` reports an invalid TTL, before any attempt.
+        let ttl = Ttl::new(self.options.ttl).unwrap_or(Ttl::MAX);
+        Ok(WaitProgress::begin(limits, ttl, &self.coordinator))
     }
 
     /// Applies the request's options to newly acquired locks: sets the minimum hold, and starts

@@ -25,7 +25,7 @@ use self::events::Observer;
 use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
 use self::watches::Watches;
-use crate::core::{MasterSet, lead};
+use crate::core::{MasterSet, Ttl, lead};
 use crate::format::permits;
 use crate::format::token::ClientName;
 use crate::master::{ConnectionOwner, Fault, Listener, Master, Need, Opener};
@@ -339,6 +339,16 @@ impl Masters {
     /// The masters that are neither silent nor down.
     pub(crate) fn reachable(&self) -> MasterSet {
         self.select(|master| self.all[master].outage().is_none())
+    }
+
+    /// Whether quarantines rule out a quorum for a lock with this TTL, ignoring `max_pause`.
+    pub(crate) fn is_quorum_quarantined(&self, ttl: Ttl) -> bool {
+        let quarantined = self
+            .all
+            .iter()
+            .filter_map(|master| master.full_quarantine(ttl))
+            .filter(|remaining| !remaining.is_zero());
+        self.settings.quorum.is_blocked_by(quarantined.count())
     }
 
     /// The set of the masters whose index satisfies `is_wanted`.

@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::leftovers::SentTokens;
 use super::limits::{Patience, WaitLimits};
@@ -17,6 +17,7 @@ use super::verdict::{Verdict, report_as_away};
 use crate::coordinator::events::Event;
 use crate::coordinator::lock_status::LockStatus;
 use crate::coordinator::{Coordinator, Masters};
+use crate::core::Ttl;
 use crate::error::{LockError, as_text};
 use crate::master::Fault;
 use crate::round::claim::Claim;
@@ -26,7 +27,7 @@ use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::runtime::rounded::Rounded;
 use crate::settings::Wait;
-use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
+use crate::settings::timing::{FOR_EVER, POLL_INTERVAL, WAIT_AFTER_QUARANTINE};
 
 /// The progress of one request, from its start to its result.
 ///
@@ -34,6 +35,8 @@ use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
 pub struct WaitProgress {
     pub(crate) limits: WaitLimits,
     pub(super) began: Instant,
+    /// The lock's TTL, on which the length of a quarantine depends.
+    ttl: Ttl,
     /// The state that all locks of the `Redlock` share. The request needs it for the length of the
     /// default wait, and to report refusals.
     coordinator: Arc<Coordinator>,
@@ -89,9 +92,10 @@ pub(super) struct PacedPause {
 
 impl WaitProgress {
     /// Starts the clock of the request's wait.
-    pub(crate) fn begin(limits: WaitLimits, coordinator: &Arc<Coordinator>) -> Self {
+    pub(crate) fn begin(limits: WaitLimits, ttl: Ttl, coordinator: &Arc<Coordinator>) -> Self {
         Self {
             began: Instant::now(),
+            ttl,
             coordinator: coordinator.clone(),
             state: Mutex::new(RetryState {
                 outage: OutageLimit::limited_to(limits.max_outage),
@@ -360,6 +364,20 @@ impl WaitProgress {
     /// Draws the backoff before the next attempt.
     pub(super) fn retry_delay(&self) -> Duration {
         lock(&self.state).retry_delay(&self.limits)
+    }
+
+    /// Sleeps for a backoff, but not through a quarantine that has ended early, as it does when a
+    /// failover is proved to have lost no write (S27). The check for that sends no command.
+    pub(super) async fn sleep_for_backoff(&self, delay: Duration) {
+        let began = Instant::now();
+        let quarantine = lock(&self.state).min_time_until_quorum;
+        while began.elapsed() + POLL_INTERVAL < quarantine.min(delay) {
+            sleep(POLL_INTERVAL).await;
+            if !self.masters().is_quorum_quarantined(self.ttl) {
+                return;
+            }
+        }
+        sleep(delay.saturating_sub(began.elapsed())).await;
     }
 
     /// Whether an earlier attempt was refused because of a half-written *marker*. A marker is the

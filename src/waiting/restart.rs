@@ -1,6 +1,6 @@
 //! Starts a request again from its beginning, without any of its locks.
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::leftovers;
 use super::progress::WaitProgress;
@@ -68,7 +68,7 @@ impl WaitProgress {
             Some(pause) => pause.ends - Instant::now(),
             None => self.retry_delay(),
         };
-        sleep(delay.min(self.left())).await;
+        self.sleep_for_backoff(delay.min(self.left())).await;
         if self.limits.fails_if_busy() && !self.limits.has_attempt_limit() {
             self.until_turn_to_retry().await;
         }

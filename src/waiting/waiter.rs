@@ -153,7 +153,11 @@ impl<'a> Waiter<'a> {
         } else {
             progress.retry_delay()
         };
-        let _ = timeout(self.throttled_sleep(delay), place.woken()).await;
+        tokio::select! {
+            biased;
+            () = place.woken() => {}
+            () = progress.sleep_for_backoff(self.throttled_sleep(delay)) => {}
+        }
     }
 
     /// Sleeps after the process has joined a master's queue, and returns why the sleep ended:

@@ -7,7 +7,9 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use redquorum::{Fault, Wait};
+use redquorum_test_support::kind::Kind as CallKind;
 use tokio::time::sleep;
 
 use crate::checks::leases::Relied;
@@ -175,6 +177,57 @@ fn s27_a_process_that_starts_before_the_proof_waits_for_it() {
     group.client(1, "free", now(), ms(5_000).into());
     group.run_until(now() + ms(5_000)).unwrap();
     assert_eq!(group.world.served.get(), 2);
+}
+
+/// The clocks differ, so the proof takes too long to be expected, and a request is told of the full
+/// quarantine. Returns how much later than a plain waiter that request gets its lock. If it
+/// `is_starved`, its task reads the refusal only after the proof.
+fn delay_after_late_proof(kind: CallKind, fail_if_busy: bool, is_starved: bool) -> Duration {
+    let mut group = Group::new(ms(30));
+    group.client(0, "plain", AFTER, Wait::Forever);
+    group.run_until(FAILOVER).unwrap();
+    group.promote(NEW, now());
+    group.follow(OLD, NEW);
+    group.route(&[0, 1], NEW);
+    group.run_until(FAILOVER + ms(5_500)).unwrap();
+    assert_eq!(group.world.served.get(), 0);
+
+    let world = group.world.clone();
+    group.scheduler.start(1, async move {
+        let redlock = failover_client::redlock(&world, 1);
+        let mut call = kind.call(&redlock, "r").size(3);
+        call.fail_if_busy = fail_if_busy;
+        let mut request = call.hold(Wait::Forever, || ());
+        assert!((&mut request).now_or_never().is_none());
+        while is_starved && redlock.lock("other").try_once().await.is_err() {
+            sleep(ms(10)).await;
+        }
+        assert!(request.await.unwrap());
+        world.served.update(|count| count + 1);
+    });
+    let [first, second] = [1, 2].map(|count| {
+        while group.world.served.get() < count {
+            assert!(now() < 2 * LATER, "a client never got the lock");
+            group.run_until(now() + ms(10)).unwrap();
+        }
+        now()
+    });
+    assert!(first < FAILOVER + ms(10_000), "there was no proof");
+    second - first
+}
+
+#[test]
+fn s19_s27_no_request_sleeps_through_a_quarantine_that_a_late_proof_has_ended() {
+    let mut late = Vec::new();
+    for kind in CallKind::all_but(&[CallKind::Blocking]) {
+        for (fail_if_busy, is_starved) in [(false, false), (true, false), (false, true)] {
+            let delay = delay_after_late_proof(kind, fail_if_busy, is_starved);
+            if delay > ms(1_200) {
+                late.push((kind, fail_if_busy, is_starved, delay));
+            }
+        }
+    }
+    assert_eq!(late, []);
 }
 
 #[test]
