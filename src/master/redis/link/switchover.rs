@@ -19,8 +19,16 @@ use crate::master::redis::wire::connection::Connection;
 use crate::runtime::log::{log, text};
 use crate::settings::timing::{CONFIRM_INTERVAL, SWITCHOVER_POLL, SWITCHOVER_WAIT};
 
-/// How to reach the server of an earlier connection.
-pub(crate) enum OldPrimary {
+/// The server of an earlier connection.
+pub(crate) struct OldPrimary {
+    contact: Contact,
+    /// What its last reply has shown. A failure to reach it changes nothing, because a primary's
+    /// connections are often closed when it is demoted.
+    is_demoted: bool,
+}
+
+/// How to reach the old primary.
+enum Contact {
     /// The server's own address, as sentinels or cluster nodes announced it.
     At(Box<Endpoint>),
     /// The old connection. Nothing else reaches the server once a fixed address has moved.
@@ -29,11 +37,16 @@ pub(crate) enum OldPrimary {
 
 impl OldPrimary {
     pub(crate) fn of(link: &Link, ended: &Session) -> Option<Self> {
-        if link.discovery.is_some() {
-            return Some(Self::At(ended.endpoint.clone().into()));
-        }
-        let connected = || Self::Connected(ended.connection.clone());
-        ended.is_demoted().then(connected)
+        let is_demoted = ended.is_demoted();
+        let contact = match link.discovery {
+            Some(_) => Contact::At(ended.endpoint.clone().into()),
+            None if is_demoted => Contact::Connected(ended.connection.clone()),
+            None => return None,
+        };
+        Some(Self {
+            contact,
+            is_demoted,
+        })
     }
 
     /// Reads the old primary's `INFO`, or returns `None` on an error or a timeout. `kept` stores
@@ -52,9 +65,9 @@ impl OldPrimary {
     }
 
     fn connect<'a>(&self, link: &'a Link) -> Connecting<'a> {
-        let connecting = match self {
-            Self::Connected(connection) => ready(Some(connection.clone())).boxed(),
-            Self::At(endpoint) => {
+        let connecting = match &self.contact {
+            Contact::Connected(connection) => ready(Some(connection.clone())).boxed(),
+            Contact::At(endpoint) => {
                 let dial = link.dialer.begin(endpoint, Priority::Reconnect);
                 async { Some(link.dialer.open(dial?).await.ok()?.connection) }.boxed()
             }
@@ -71,19 +84,19 @@ pub(crate) async fn watch(link: &Link, session: &Session, old: &mut Option<OldPr
     let began = Instant::now();
     let mut to_old = None;
     while session.may_be_switchover() {
-        let mut is_replica = false;
         if let Some(old) = old
-            .as_ref()
-            .filter(|_| link.master_info.can_prove_switchover(&session.status))
+            && link.master_info.can_prove_switchover(&session.status)
         {
             let asked = link.master_info.eligibility.clock.now();
-            let info = old.ask(link, &mut to_old).await;
-            is_replica = info.is_some_and(|info| link.master_info.record_step_down(&info, asked));
+            if let Some(info) = old.ask(link, &mut to_old).await {
+                old.is_demoted = link.master_info.record_step_down(&info, asked);
+            }
         }
+        let is_demoted = old.as_ref().is_some_and(|old| old.is_demoted);
         let time_left = SWITCHOVER_WAIT.saturating_sub(began.elapsed());
         let is_proof_imminent = match timeout(link.timeouts.behind, poll_proof(link, session)).await
         {
-            Ok(Ok(Switchover::Possible)) => is_replica && !time_left.is_zero(),
+            Ok(Ok(Switchover::Possible)) => is_demoted && !time_left.is_zero(),
             Ok(Ok(Switchover::ProvedIn(_) | Switchover::Proved(_))) => !time_left.is_zero(),
             Ok(Ok(Switchover::Unknown)) => link.master_info.awaits_proof_by_others(&session.status),
             // Other tasks notice a connection that is broken or silent.

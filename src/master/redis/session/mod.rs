@@ -193,11 +193,12 @@ impl Session {
         {
             return Some(Fault::no_read_locks());
         }
-        let is_proof_imminent = || {
-            self.expects_switchover.load(Ordering::Relaxed) && !self.server_term().is_continued()
-        };
+        // Read this before the fault. Otherwise a proof that arrives between the two reads would
+        // leave the full quarantine in the fault.
+        let is_proof_imminent =
+            self.expects_switchover.load(Ordering::Relaxed) && !self.server_term().is_continued();
         Some(match self.action_fault(action, now)? {
-            Fault::Quarantined { remaining } if is_proof_imminent() => Fault::Quarantined {
+            Fault::Quarantined { remaining } if is_proof_imminent => Fault::Quarantined {
                 remaining: remaining.min(SWITCHOVER_POLL),
             },
             fault => fault,

@@ -179,6 +179,26 @@ fn s27_a_process_that_starts_before_the_proof_waits_for_it() {
     assert_eq!(group.world.served.get(), 2);
 }
 
+/// Sentinel closes the connections of a primary that it demotes. A request whose wait is shorter
+/// than the quarantine gives up as soon as its client expects no proof.
+#[test]
+fn s27_a_request_still_waits_for_the_proof_if_the_old_primary_closes_its_connection() {
+    for closed_after in [5, 50, 500].map(ms) {
+        let mut group = Group::new(ms(0));
+        group.client(0, "first", AFTER, Wait::Forever);
+        group.client(1, "second", AFTER, ms(5_000).into());
+        group.run_until(FAILOVER).unwrap();
+        group.promote(NEW, now());
+        group.server(OLD).demote();
+        group.route(&[0, 1], NEW);
+        group.run_until(AFTER + closed_after).unwrap();
+        group.lead_rival_to(NEW).unwrap();
+        group.follow(OLD, NEW);
+        group.run_until(AFTER + ms(3_000)).unwrap();
+        assert_eq!(group.world.served.get(), 2, "{closed_after:?}");
+    }
+}
+
 /// The clocks differ, so the proof takes too long to be expected, and a request is told of the full
 /// quarantine. Returns how much later than a plain waiter that request gets its lock. If it
 /// `is_starved`, its task reads the refusal only after the proof.
