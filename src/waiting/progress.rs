@@ -370,8 +370,8 @@ impl WaitProgress {
     /// failover is proved to have lost no write (S27). The check for that sends no command.
     pub(super) async fn sleep_for_backoff(&self, delay: Duration) {
         let began = Instant::now();
-        let quarantine = lock(&self.state).min_time_until_quorum;
-        while began.elapsed() + POLL_INTERVAL < quarantine.min(delay) {
+        let is_due_to_quarantine = delay <= lock(&self.state).min_time_until_quorum;
+        while is_due_to_quarantine && began.elapsed() + POLL_INTERVAL < delay {
             sleep(POLL_INTERVAL).await;
             if !self.masters().is_quorum_quarantined(self.ttl) {
                 return;

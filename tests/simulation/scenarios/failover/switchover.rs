@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use redquorum::{Fault, Wait};
-use redquorum_test_support::kind::Kind as CallKind;
-use tokio::time::sleep;
+use redquorum::{Fault, Retry, Wait};
+use redquorum_test_support::kind::{DAY, Kind as CallKind};
+use tokio::time::{sleep, timeout};
 
 use crate::checks::leases::Relied;
 use crate::engine::clock::{ms, now};
@@ -248,6 +248,30 @@ fn s19_s27_no_request_sleeps_through_a_quarantine_that_a_late_proof_has_ended() 
         }
     }
     assert_eq!(late, []);
+}
+
+#[test]
+fn the_end_of_a_quarantine_does_not_cut_a_longer_backoff_short() {
+    let mut group = Group::new(ms(0));
+    group.run_until(FAILOVER).unwrap();
+    group.promote(NEW, now());
+    group.route(&[0], NEW);
+    let world = group.world.clone();
+    group.scheduler.start(0, async move {
+        let redlock = failover_client::redlock(&world, 0);
+        redlock.masters().await;
+        sleep(ms(5_000)).await;
+        let retry = Retry::default().base(DAY).cap(DAY);
+        let request = redlock.lock("r").retry(retry).wait(Wait::Forever);
+        let mut request = request.fail_if_busy().into_future();
+        assert!(timeout(ms(500), &mut request).await.is_err());
+        // The request is not polled until the quarantine is over.
+        sleep(LATER).await;
+        assert!(timeout(ms(2_000), request).await.is_err());
+        world.served.set(1);
+    });
+    group.run_until(2 * LATER).unwrap();
+    assert_eq!(group.world.served.get(), 1);
 }
 
 #[test]
