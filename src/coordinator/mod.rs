@@ -341,6 +341,13 @@ impl Masters {
         self.select(|master| self.all[master].outage().is_none())
     }
 
+    /// For how long the known quarantines rule out a quorum for a lock with this TTL.
+    pub(crate) fn min_time_until_quorum(&self, ttl: Ttl) -> Duration {
+        let mut times = Vec::from_iter(self.all.iter().map(|master| master.quarantine(ttl)));
+        times.sort_unstable();
+        times[self.settings.quorum.needed() - 1].unwrap_or_default()
+    }
+
     /// Whether quarantines rule out a quorum for a lock with this TTL, ignoring `max_pause`.
     pub(crate) fn is_quorum_quarantined(&self, ttl: Ttl) -> bool {
         let quarantined = self

@@ -90,8 +90,11 @@ pub(crate) trait Master: Send + Sync {
     /// quarantine is off, or if the time is unknown.
     fn takeover(&self) -> Option<Takeover>;
 
-    /// How long the current server stays in quarantine for a lock whose TTL is `time` (S13),
-    /// ignoring `max_pause`. `None` if no server is known.
+    /// How long the current server stays in quarantine for a lock with this TTL (S13). `None` if no
+    /// server is known.
+    fn quarantine(&self, ttl: Ttl) -> Option<Duration>;
+
+    /// Like [`Self::quarantine`] for a TTL of `time`, but ignoring `max_pause`.
     fn full_quarantine(&self, time: Ttl) -> Option<Duration>;
 
     fn backlog(&self) -> usize;

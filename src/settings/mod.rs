@@ -251,6 +251,9 @@ impl Retry {
 
     /// Sets the maximum number of attempts, including the first. By default the number is
     /// unlimited, and only the request's wait ends the attempts.
+    ///
+    /// Attempts run out quickly while unreachable masters prevent a quorum. To outlast a restart or
+    /// failover, limit the request by its wait alone.
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
         self

@@ -27,7 +27,9 @@ use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::runtime::rounded::Rounded;
 use crate::settings::Wait;
-use crate::settings::timing::{FOR_EVER, POLL_INTERVAL, WAIT_AFTER_QUARANTINE};
+use crate::settings::timing::{
+    FOR_EVER, POLL_INTERVAL, SWITCHOVER_POLL, SWITCHOVER_WAIT, WAIT_AFTER_QUARANTINE,
+};
 
 /// The progress of one request, from its start to its result.
 ///
@@ -378,6 +380,35 @@ impl WaitProgress {
             }
         }
         sleep(delay.saturating_sub(began.elapsed())).await;
+    }
+
+    /// Keeps a request with limited attempts from using them up on the quarantine that refused it.
+    /// Its backoff can end before the quarantine does: by a wake-up, or because a master reports
+    /// only a short quarantine while it expects the proof of a switchover. This sends no command.
+    pub(super) async fn sleep_through_quarantine(&self) {
+        if !self.limits.has_attempt_limit() || lock(&self.state).min_time_until_quorum.is_zero() {
+            return;
+        }
+        let masters = self.masters();
+        let began = Instant::now();
+        let time_left = self.left().min(self.outage().left());
+        let quarantine = masters.min_time_until_quorum(self.ttl);
+        let longest = if quarantine > time_left {
+            // Only a proof can end the quarantine in time.
+            SWITCHOVER_WAIT
+        } else {
+            // Allow for an end that moves a little, but not for a server that keeps restarting.
+            quarantine.saturating_add(POLL_INTERVAL)
+        };
+        loop {
+            let allowed = longest.min(time_left).saturating_sub(began.elapsed());
+            let rest = masters.min_time_until_quorum(self.ttl).min(allowed);
+            if rest.is_zero() {
+                return;
+            }
+            let interval = began.elapsed().clamp(SWITCHOVER_POLL, POLL_INTERVAL);
+            sleep(interval.min(rest)).await;
+        }
     }
 
     /// Whether an earlier attempt was refused because of a half-written *marker*. A marker is the

@@ -69,6 +69,7 @@ impl WaitProgress {
             None => self.retry_delay(),
         };
         self.sleep_for_backoff(delay.min(self.left())).await;
+        self.sleep_through_quarantine().await;
         if self.limits.fails_if_busy() && !self.limits.has_attempt_limit() {
             self.until_turn_to_retry().await;
         }

@@ -88,6 +88,7 @@ pub(super) async fn wait<'a>(
             }
             None => waiter.until_next_attempt(queued, progress).await,
         };
+        progress.sleep_through_quarantine().await;
         // A retry that finds no room goes ahead, so that its error names the masters' faults.
         let _ = admission::enter(masters, progress).await;
         trigger

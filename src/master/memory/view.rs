@@ -137,6 +137,12 @@ impl Master for MemoryMasterView {
         self.server_term().takeover(self.eligibility.quarantine)
     }
 
+    fn quarantine(&self, ttl: Ttl) -> Option<Duration> {
+        let now = self.eligibility.clock.now();
+        let server_term = self.server_term();
+        Some(server_term.votes_in(self.eligibility.quarantine, ttl, now))
+    }
+
     fn full_quarantine(&self, time: Ttl) -> Option<Duration> {
         let now = self.eligibility.clock.now();
         Some(

@@ -99,6 +99,12 @@ impl Master for RedisMaster {
         self.link.server_term()?.takeover(quarantine)
     }
 
+    fn quarantine(&self, ttl: Ttl) -> Option<Duration> {
+        let eligibility = &self.link.master_info.eligibility;
+        let server_term = self.link.server_term()?;
+        Some(server_term.votes_in(eligibility.quarantine, ttl, eligibility.clock.now()))
+    }
+
     fn full_quarantine(&self, time: Ttl) -> Option<Duration> {
         let eligibility = &self.link.master_info.eligibility;
         Some(eligibility.full_quarantine(time, self.link.server_term()?, eligibility.clock.now()))

@@ -274,6 +274,71 @@ fn the_end_of_a_quarantine_does_not_cut_a_longer_backoff_short() {
     assert_eq!(group.world.served.get(), 1);
 }
 
+/// Makes a request in the quarantine after a demotion, and then lets `fate` happen to the servers.
+/// Returns whether the request got its lock.
+fn outlasts_quarantine(retry: Retry, fail_if_busy: bool, fate: fn(&mut Group)) -> bool {
+    let mut group = Group::new(ms(0));
+    let world = group.world.clone();
+    group.scheduler.start(1, async move {
+        let redlock = failover_client::redlock(&world, 1);
+        redlock.masters().await;
+        sleep(AFTER - now()).await;
+        // This moves the client to the new primary.
+        redlock.lock("other").try_once().await.unwrap_err();
+        sleep(ms(200)).await;
+        let mut request = redlock.lock("r").retry(retry).wait(Wait::Forever);
+        if fail_if_busy {
+            request = request.fail_if_busy();
+        }
+        world.served.set(request.await.is_ok().into());
+    });
+    group.run_until(FAILOVER).unwrap();
+    group.promote(NEW, now());
+    group.server(OLD).demote();
+    group.route(&[1], NEW);
+    group.run_until(AFTER + ms(100)).unwrap();
+    fate(&mut group);
+    group.run_until(now() + 2 * LATER).unwrap();
+    group.world.served.get() == 1
+}
+
+#[test]
+fn a_quarantine_uses_up_one_attempt() {
+    let proves_nothing: fn(&mut Group) = |_| {};
+    let is_lost: fn(&mut Group) = |group| group.lead_rival_to(NEW).unwrap();
+    let follows: fn(&mut Group) = |group| {
+        group.run_until(now() + ms(1_000)).unwrap();
+        group.follow(OLD, NEW);
+    };
+    for fate in [proves_nothing, is_lost, follows] {
+        for retry in [Retry::default(), Retry::default().cap(ms(200))] {
+            for fail_if_busy in [false, true] {
+                let outlasts = [1, 2, 64].map(|attempts| {
+                    outlasts_quarantine(retry.attempts(attempts), fail_if_busy, fate)
+                });
+                assert_eq!(outlasts, [false, true, true], "{retry:?}, {fail_if_busy}");
+            }
+        }
+    }
+}
+
+#[test]
+fn attempts_run_out_on_a_server_that_keeps_restarting() {
+    let keeps_restarting: fn(&mut Group) = |group| {
+        while now() < 3 * LATER {
+            group.run_until(now() + ms(5_000)).unwrap();
+            let server = group.server(NEW);
+            server.kill(&group.world, false);
+            server.go_on(&group.world, Next::Restarted, Kept::Nothing);
+        }
+    };
+    for fail_if_busy in [false, true] {
+        let outlasts = [Retry::default().attempts(2), Retry::default()]
+            .map(|retry| outlasts_quarantine(retry, fail_if_busy, keeps_restarting));
+        assert_eq!(outlasts, [false, true], "{fail_if_busy}");
+    }
+}
+
 #[test]
 fn s27_a_promotion_that_lost_a_write_is_no_switchover() {
     needs_its_condition(|is_hidden| {
