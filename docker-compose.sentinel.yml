@@ -14,7 +14,8 @@ x-server: &server
 x-sentinel: &sentinel
   image: ${REDQUORUM_IMAGE:-redis:7.2}
   network_mode: host
-  # A sentinel keeps what it knows in its configuration.
+  # A sentinel keeps what it knows in its configuration. After a split vote, the sentinels wait for twice
+  # the failover-timeout before they vote again, which is six minutes by default.
   command:
     - sh
     - -c
@@ -22,7 +23,8 @@ x-sentinel: &sentinel
       echo "port $$PORT
       bind 127.0.0.1
       sentinel monitor mymaster 127.0.0.1 7201 2
-      sentinel down-after-milliseconds mymaster 2000" > /sentinel.conf
+      sentinel down-after-milliseconds mymaster 2000
+      sentinel failover-timeout mymaster 5000" > /sentinel.conf
       exec redis-server /sentinel.conf --sentinel
 
 services:

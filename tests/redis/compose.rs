@@ -80,10 +80,11 @@ async fn a_majority_that_is_cut_off_is_named_and_comes_back() {
 }
 
 /// Locks are granted again after the container is killed that this variable names.
-async fn outlive(variable: &str, builder: Builder) {
+async fn outlive(variable: &str, builder: Builder, before_kill: impl Future<Output = ()>) {
     let container = &named_by(variable)[0];
     let redlock = connect(builder.wait(LIMIT)).await;
     redlock.lock("a").await.unwrap().release().await.unwrap();
+    before_kill.await;
     let fault = kill(container);
     let began = Instant::now();
     redlock.lock("a").await.unwrap().release().await.unwrap();
@@ -91,17 +92,35 @@ async fn outlive(variable: &str, builder: Builder) {
     fault.end();
 }
 
+/// Makes the sentinels vote for a leader that doesn't exist. As after a split vote, they then wait
+/// for twice their `failover-timeout` before the next election.
+async fn fail_an_election(sentinels: &[String]) {
+    let absent = "f".repeat(40);
+    let epoch = 100;
+    for url in sentinels {
+        let client = redis::Client::open(url.as_str()).unwrap();
+        let mut connection = client.get_multiplexed_async_connection().await.unwrap();
+        let (_is_down, leader, _epoch): (bool, String, u64) = redis::cmd("SENTINEL")
+            .arg(("is-master-down-by-addr", "127.0.0.1", 7201, epoch, &absent))
+            .query_async(&mut connection)
+            .await
+            .unwrap();
+        assert_eq!(leader, absent);
+    }
+}
+
 #[tokio::test]
 #[ignore = "needs the containers of scripts/test-compose"]
-async fn sentinels_promote_a_replica_that_grants_locks() {
+async fn sentinels_promote_a_replica_that_grants_locks_despite_a_failed_election() {
     let sentinels = [26_201, 26_202, 26_203].map(|port| format!("redis://127.0.0.1:{port}"));
-    let builder = Redlock::builder().sentinel("redis://mymaster", sentinels);
-    outlive("REDQUORUM_TEST_PRIMARY", builder).await;
+    let builder = Redlock::builder().sentinel("redis://mymaster", sentinels.clone());
+    let before_kill = fail_an_election(&sentinels);
+    outlive("REDQUORUM_TEST_PRIMARY", builder, before_kill).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the containers of scripts/test-compose"]
 async fn two_shards_of_a_cluster_grant_locks_without_the_third() {
     let builder = Redlock::builder().cluster(["redis://127.0.0.1:7302"], 3);
-    outlive("REDQUORUM_TEST_SHARD", builder).await;
+    outlive("REDQUORUM_TEST_SHARD", builder, async {}).await;
 }
