@@ -182,6 +182,8 @@ impl Builder {
     /// quarantine applies:
     ///
     /// - No client was running, or a proxy has closed the connections to the old primary.
+    /// - Behind one address, the old primary hung for over half a second, so that the client moved
+    ///   to the new primary before it learnt of the demotion.
     /// - The old primary has restarted, accepts writes, or needed a full sync.
     /// - The old primary took over 6 s to follow the new primary, or the address took over 10 s
     ///   more to lead to the new primary.
