@@ -220,7 +220,7 @@ impl From<Duration> for Wait {
 /// While the request is behind other requests, all attempts but the last are counted without being
 /// sent, so that the request does not overtake the others. The end of the
 /// [wait](crate::Request::wait) and the checks for [`max_outage`](crate::Request::max_outage) end a
-/// pause too. If a quarantine rules out a quorum, the pause lasts until the quarantine is over.
+/// pause too. A pause goes on while quarantines alone rule out a quorum.
 ///
 /// Any other request is woken by the release, and polls once a second; with `attempts` alone, each
 /// poll is an attempt. Such a request backs off only if there is no quorum, or if the masters
@@ -252,8 +252,10 @@ impl Retry {
     /// Sets the maximum number of attempts, including the first. By default the number is
     /// unlimited, and only the request's wait ends the attempts.
     ///
-    /// Attempts run out quickly while unreachable masters prevent a quorum. To outlast a restart or
-    /// failover, limit the request by its wait alone.
+    /// **To outlast a restart or failover, limit the request by its wait alone.** A request sleeps
+    /// while quarantines alone rule out a quorum. But any other fault can end at any moment, so the
+    /// request keeps trying, and can use up a few attempts within a second. That happens if the
+    /// quorum needs a master that is down, or a primary that has just become a replica.
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
         self
