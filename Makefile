@@ -127,12 +127,12 @@ bench: ## Compare with the baseline and other libraries (40 minutes); OUT=dir fo
 	cargo bench --locked -p redquorum-benches --bench listing -- $(OUT_OPTION)
 	cargo bench --locked -p redquorum-benches --bench costs -- $(OUT_OPTION)
 
-bench-regression: ## Compare with the last release (8 minutes); ARGS=--check fails if clearly over 5 % slower
+bench-regression: ## Compare with the last release (10 minutes); ARGS=--check fails if clearly over 5 % slower
 	@scripts/need redis-server cc git
 	scripts/build-released --bench
 	cargo bench --locked -p redquorum-benches --bench regression -- $(ARGS) $(OUT_OPTION)
 
-bench-recovery: ## Measure how a fleet of clients recovers on a TLS server (30 minutes)
+bench-recovery: ## Measure how a fleet of clients recovers on a TLS server (35 minutes)
 	@scripts/need redis-server cc openssl
 	cargo bench --locked -p redquorum-benches --features tls --bench recovery -- $(ARGS) $(OUT_OPTION)
 
