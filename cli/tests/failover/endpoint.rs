@@ -111,14 +111,32 @@ pub struct Haproxy {
 }
 
 impl Haproxy {
-    pub fn start(servers: &[Server]) -> Self {
+    /// Uses the health check that the manual advises.
+    pub fn advised(servers: &[Server]) -> Self {
+        let page = include_str!("../../../docs/operations.md");
+        let (_, check) = page.split_once("```haproxy\n").unwrap();
+        let (check, _) = check.split_once("```").unwrap();
+        Self::start(servers, check)
+    }
+
+    /// Still leads to a primary 5 s after its demotion, because three checks must time out.
+    pub fn slow(servers: &[Server]) -> Self {
+        let check = r"
+            option tcp-check
+            tcp-check send info\ replication\r\n
+            tcp-check expect string role:master
+            default-server check inter 1s";
+        Self::start(servers, check)
+    }
+
+    fn start(servers: &[Server], check: &str) -> Self {
         let address = format!("127.0.0.1:{}", free_port());
         let mut text = format!(
             "listen redis\n mode tcp\n bind {address}\n timeout connect 1s\n timeout client 10m\n timeout server 10m\n \
-             option tcp-check\n tcp-check send info\\ replication\\r\\n\n tcp-check expect string role:master\n"
+             {check}\n"
         );
         for (number, server) in servers.iter().enumerate() {
-            text += &format!(" server s{number} {} check inter 1s\n", server.addr());
+            text += &format!(" server s{number} {}\n", server.addr());
         }
         let config = NamedTempFile::new().unwrap();
         std::fs::write(&config, text).unwrap();
@@ -148,7 +166,7 @@ impl Haproxy {
 async fn long_s13_a_proxy_in_front_of_a_sentinel_group_never_makes_two_holders() {
     let trial = async |lines| {
         let group = Group::start_with(&[]).await;
-        let haproxy = Haproxy::start(&group.servers);
+        let haproxy = Haproxy::slow(&group.servers);
         let quick = Proxy::in_front_of(group.servers[0].addr()).await;
         let failover = async {
             fail_over(&group).await;

@@ -183,17 +183,30 @@ async fn long_s27_valkey_sentinel() {
     behind_sentinel("Valkey Sentinel", Program::valkey()).await;
 }
 
+async fn behind_proxy(start_proxy: fn(&[Server]) -> Haproxy) -> Report {
+    let group = advised_group(&Program::redis(), 2).await;
+    let haproxy = start_proxy(&group.servers);
+    let target = Target::masters(vec![haproxy.url.clone()]);
+    let event = switch_over(&group, Procedure::of("Redis Sentinel", &target));
+    Maintenance::on(&target).run(event).await
+}
+
 /// The pause depends on how soon the proxy follows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
 async fn long_s27_redis_sentinel_behind_a_proxy() {
-    let group = advised_group(&Program::redis(), 2).await;
-    let haproxy = Haproxy::start(&group.servers);
-    let target = Target::masters(vec![haproxy.url.clone()]);
-    let event = switch_over(&group, Procedure::of("Redis Sentinel", &target));
-    let report = Maintenance::on(&target).run(event).await;
+    let report = behind_proxy(Haproxy::advised).await;
     report.assert_pause_skipped();
     report.assert_none_lost();
+    report.assert_none_repeated();
+}
+
+/// Held locks may end, because P1 gives the address only 2 s to follow.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make test-long"]
+async fn long_s27_redis_sentinel_behind_a_slow_proxy() {
+    let report = behind_proxy(Haproxy::slow).await;
+    report.assert_pause_skipped();
     report.assert_none_repeated();
 }
 
