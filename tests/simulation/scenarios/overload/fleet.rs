@@ -171,6 +171,37 @@ fn p5_a_fleet_keeps_its_locks_if_all_hold_one_on_five_masters_and_behind_sentine
     assert_keeps_its_locks(with_nodes(plan, setting(200, 1)), HOLDERS);
 }
 
+/// Restarts the server of 200 holders just before their extensions are due.
+fn losses_in_restart(ttl: Duration, outage: Duration, handshakes: Duration) -> Vec<String> {
+    let clients = 200;
+    let setting = Setting {
+        ttls: vec![ttl],
+        ..setting(clients, 1)
+    };
+    let mut fleet = Fleet::start(setting, clients, RATE);
+    fleet.run_for(ttl * 2 / 3 - ms(100));
+    fleet.set_costs(costs(handshakes / clients as u32));
+    let world = fleet.world.clone();
+    world.kill(0);
+    fleet.run_for(outage);
+    world.masters[0].go_on(&world, Next::Restarted, Kept::Nothing);
+    fleet.run_for(ttl);
+    fleet.results.take().losses
+}
+
+/// The rule of "Many clients" in `docs/operations.md`.
+#[test]
+#[ignore = "needs an optimised build: make simulate-fleet"]
+fn p5_a_fleet_at_the_limit_of_the_manual_keeps_its_locks_in_a_restart() {
+    for ttl in [DEFAULT_TTL, 2 * DEFAULT_TTL] {
+        for outage in [Duration::ZERO, ttl / 10, ttl / 4, ttl / 2] {
+            let handshakes = (ttl * 6 / 10 - outage) / 3;
+            let losses = losses_in_restart(ttl, outage, handshakes);
+            assert_eq!(losses, [""; 0], "TTL {ttl:?}, outage {outage:?}");
+        }
+    }
+}
+
 #[test]
 fn p5_a_fleet_stays_well_if_its_primary_loses_a_replica() {
     let recovery = recover(setting(100, 1), HOLDERS, ms(20), Fault::LostReplica);
