@@ -1,4 +1,4 @@
-//! What the commands of releases 9b23a16 to 261324a accept and print. Add to these tests; never
+//! What the commands of releases 9b23a16 to b55eb54 accept and print. Add to these tests; never
 //! change them.
 
 mod flags;

@@ -8,13 +8,15 @@ use crate::support::imitation::Imitation;
 use crate::support::wait::eventually;
 
 /// The version that writes a mark, and the version that reads it.
-const PAIRS: [(&str, &str); 6] = [
+const PAIRS: [(&str, &str); 8] = [
     ("5e6e89e", CURRENT),
     (CURRENT, "5e6e89e"),
     ("2472fb6", CURRENT),
     (CURRENT, "2472fb6"),
     ("261324a", CURRENT),
     (CURRENT, "261324a"),
+    ("b55eb54", CURRENT),
+    (CURRENT, "b55eb54"),
 ];
 
 #[tokio::test]
