@@ -271,7 +271,9 @@ impl ClientGroup {
         // differ by one master, as in a rollout, their majorities still overlap.
         let shared = databases.len() + self.unseen_masters().min(other.unseen_masters());
         let (ours, theirs) = (self.settings.masters, other.settings.masters);
-        if self.lists.is_disjoint(&other.lists) && ours + theirs > 2 * shared + 1 {
+        // The numbers come from the clients' names, so their sum may not fit into a `usize`.
+        let differ_by_several = ours as u128 + theirs as u128 > 2 * shared as u128 + 1;
+        if self.lists.is_disjoint(&other.lists) && differ_by_several {
             differences.push(format!(
                 "of their {ours} and {theirs} masters they share at most {shared}, unless one is cut off"
             ));

@@ -380,3 +380,36 @@ async fn without_the_permission_status_says_that_it_cannot_tell() {
     fleet[0].run("ACL SETUSER default +client|list").await;
     host.run("redquorum status").await.gave(0, "clients: none");
 }
+
+#[tokio::test]
+async fn no_number_in_a_name_makes_status_fail() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let mut connections = [fleet[0].connection().await, fleet[0].connection().await];
+    let largest = usize::MAX.to_string();
+    let half = (usize::MAX / 2 + 1).to_string();
+    let numbers = [&largest, &half, "0", "-1", "18446744073709551616", "1e999"];
+    for field in [
+        "masters",
+        "pid",
+        "cluster",
+        "quarantine",
+        "max_pause",
+        "drift_factor",
+    ] {
+        for number in numbers {
+            // The clients are compared with each other, and with the command.
+            for (list, connection) in connections.iter_mut().enumerate() {
+                // Of two fields with the same name, the last counts.
+                let name = format!("redquorum/0.1.9,pid:1,masters:1,list:{list},{field}:{number}");
+                let mut set_name = redis::cmd("CLIENT");
+                set_name.arg("SETNAME").arg(name);
+                set_name.exec_async(connection).await.unwrap();
+            }
+            let ran = host.run("redquorum status").await.gave(0, "clients:");
+            if field == "masters" && number == largest {
+                ran.gave(0, &format!("1 and {largest} masters they share at most 1"));
+            }
+            host.run("redquorum status --json").await.gave(0, "").json();
+        }
+    }
+}
