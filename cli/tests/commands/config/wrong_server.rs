@@ -80,6 +80,13 @@ async fn addresses() -> Vec<String> {
             remedy: "twemproxy",
             mended: master(server.url()),
         },
+        Row {
+            name: "a proxy without its server",
+            wrong: master(format!("redis://{}", answering("").await)),
+            cause: "closed the connection at once".into(),
+            remedy: "its server is down",
+            mended: master(server.url()),
+        },
     ];
     flaws_of(rows.into_iter().chain(ipv6)).await
 }

@@ -24,8 +24,8 @@ pub(super) fn explain(error: &RedisError, uses_tls: bool) -> Option<String> {
                 "it may be at maxclients, or be a proxy whose server is down; \
                  if it demands a client certificate, set tls-cert-file and tls-key-file"
             } else {
-                "if it expects TLS, use rediss://; if it is a proxy such as twemproxy, \
-                 use the server behind it"
+                "if it expects TLS, use rediss://; \
+                 if it is a proxy, check whether its server is down; twemproxy is not supported"
             },
         ),
         _ if error.kind() == ErrorKind::Parse => (
