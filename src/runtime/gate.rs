@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ pub(crate) struct Gate {
     queue: Mutex<VecDeque<(Instant, oneshot::Sender<Instant>)>>,
     /// Changed only while the queue is locked.
     is_closed: AtomicBool,
+    passed: AtomicUsize,
 }
 
 impl Gate {
@@ -64,6 +65,16 @@ impl Gate {
             woken += usize::from(first.send(now).is_ok());
         }
         woken
+    }
+
+    /// Records that a task which was woken has been polled, and goes on.
+    pub(crate) fn record_passed(&self) {
+        self.passed.fetch_add(1, Relaxed);
+    }
+
+    /// How many woken tasks have gone on so far. The number wraps around.
+    pub(crate) fn passed(&self) -> usize {
+        self.passed.load(Relaxed)
     }
 
     /// Opens the gate if nobody waits. Returns whether the gate is open.

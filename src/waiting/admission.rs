@@ -9,6 +9,9 @@
 //! The lag does not show requests that have their grants, and wait for the CPU or for a hung minority
 //! while their leases run out. So a *crowd* of active requests closes the gate too, and the next wave
 //! also waits until half of them have ended.
+//!
+//! Requests that nobody polls are no load. A crowd of them [stops counting](crate::runtime::active),
+//! and a wave that consists mostly of them does not delay the next one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,6 +121,7 @@ async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Resul
             masters.active.record_running(woken_at.unwrap_or(began));
             // On a busy runtime, several waves may have been woken before the first of them ran.
             if !waits_for_crowd() {
+                masters.gate.record_passed();
                 return Ok(());
             }
             place = None;
@@ -141,20 +145,37 @@ async fn admit_in_waves(masters: Arc<Masters>) {
         };
         // One request keeps trying in a hang, so that the outage is logged and the links dial.
         let room = room.max(is_behind.into());
+        let passed_before = masters.gate.passed();
         let woken = masters.gate.wake(size.min(room));
         if (woken == 0 || !is_behind) && masters.gate.try_open() {
             return;
         }
         sleep(ADMISSION_TICK).await;
-        let sent = Instant::now();
-        worst_lag = lag(&masters);
-        while sent.elapsed() < lag(&masters).min(behind_after) {
-            sleep(ADMISSION_TICK.max(worst_lag.min(LONG_TIMEOUT) / 100)).await;
-            worst_lag = worst_lag.max(lag(&masters));
-        }
-        until_crowd_has_thinned(&masters).await;
+        worst_lag = until_wave_is_answered(&masters, woken, passed_before).await;
+        until_crowd_has_thinned(&masters, passed_before).await;
         worst_lag = worst_lag.max(lag(&masters));
     }
+}
+
+/// Waits for the replies to the commands that have been sent, and returns the highest lag meanwhile.
+/// Unless the masters are slow, it does not wait for a wave that consists mostly of unpolled requests.
+async fn until_wave_is_answered(masters: &Masters, woken: usize, passed_before: usize) -> Duration {
+    let behind_after = masters.settings.behind_after();
+    let sent = Instant::now();
+    let mut worst_lag = lag(masters);
+    let mut passed_earlier = 0;
+    while sent.elapsed() < lag(masters).min(behind_after) {
+        let passed = masters.gate.passed().wrapping_sub(passed_before);
+        // While the number still rises, a busy runtime is working through the wave.
+        let is_mostly_unpolled = passed == passed_earlier && passed < woken.div_ceil(2);
+        if is_mostly_unpolled && worst_lag < behind_after / 2 {
+            break;
+        }
+        passed_earlier = passed;
+        sleep(ADMISSION_TICK.max(worst_lag.min(LONG_TIMEOUT) / 100)).await;
+        worst_lag = worst_lag.max(lag(masters));
+    }
+    worst_lag
 }
 
 /// Whether the next wave must wait, because half a wave is active and does not seem idle.
@@ -162,16 +183,27 @@ fn is_crowd_at_work(masters: &Masters) -> bool {
     is_crowded(masters, LARGEST_WAVE / 2) && !masters.active.are_idle()
 }
 
-/// Also returns if the active requests make no progress, and then marks them as idle.
-async fn until_crowd_has_thinned(masters: &Masters) {
-    let (mut count, mut changed) = (masters.active.count(), Instant::now());
+/// Also returns if the crowd makes no progress, and then marks it as idle. Requests that go ahead of
+/// the crowd meanwhile say nothing about its progress.
+async fn until_crowd_has_thinned(masters: &Masters, mut passed: usize) {
+    let Masters { active, gate, .. } = masters;
+    let (mut watched, mut changed) = (active.watched(), Instant::now());
+    // An earlier watch goes on if it still covers most of the crowd.
+    if watched < active.count() / 2 {
+        watched = 0;
+    }
     while is_crowd_at_work(masters) {
-        sleep(ADMISSION_TICK).await;
-        if count != masters.active.count() {
-            (count, changed) = (masters.active.count(), Instant::now());
+        // The requests of a wave belong to the crowd even if they run late.
+        if watched == 0 || passed != gate.passed() {
+            passed = gate.passed();
+            (watched, changed) = (active.watch(), Instant::now());
+        } else if active.watched() < watched {
+            (watched, changed) = (active.watched(), Instant::now());
         } else if changed.elapsed() >= idle_after(masters) {
-            masters.active.mark_idle();
+            active.mark_idle(watched);
+            return;
         }
+        sleep(ADMISSION_TICK).await;
     }
 }
 

@@ -1,6 +1,8 @@
 //! More requests than the masters can serve: held locks come first, and new requests wait or are
 //! refused.
 
+mod unpolled;
+
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
