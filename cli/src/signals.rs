@@ -4,6 +4,7 @@
 use std::io;
 
 use nix::sys::signal::{SigSet, Signal, raise};
+use nix::unistd::Pid;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
@@ -75,11 +76,40 @@ pub fn deliver_pending(signal: Signal) {
         .expect("the signal is valid");
 }
 
+/// Gives the signals their default action in the program that this process executes next. It
+/// installs handlers, because `exec` resets a handled signal, but leaves an ignored one ignored.
+pub fn reset_on_exec(signals: &[Signal]) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    let _context = runtime.enter();
+    for signal in signals {
+        // The handler stays installed.
+        drop(unix::signal(SignalKind::from_raw(*signal as i32))?);
+    }
+    Ok(())
+}
+
 /// Whether this process ignores the signal, as under `nohup`. Linux delivers a blocked signal to
-/// `sigwait` even then.
-fn is_ignored(signal: Signal) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+/// `sigwait` even then. False without `/proc`.
+pub fn is_ignored(signal: Signal) -> bool {
+    is_in_mask("self", "SigIgn:", signal)
+}
+
+/// Whether another process ignores the signal. False without `/proc`.
+pub fn is_ignored_by(process: Pid, signal: Signal) -> bool {
+    is_in_mask(&process.to_string(), "SigIgn:", signal)
+}
+
+/// Whether a signal from [`make_pending`] is still pending in this thread. False without `/proc`.
+pub fn is_pending(signal: Signal) -> bool {
+    is_in_mask("thread-self", "SigPnd:", signal)
+}
+
+/// Reads one of the signal masks of proc_pid_status(5).
+fn is_in_mask(process: &str, field: &str, signal: Signal) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix(field));
     let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
     mask.is_some_and(|mask| mask & (1 << (signal as u32 - 1)) != 0)
 }

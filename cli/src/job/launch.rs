@@ -11,7 +11,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use clap::Args;
-use nix::unistd::{Pid, close, getpgrp, getpid, getppid};
+use nix::sys::signal::Signal::{SIGTTIN, SIGTTOU};
+use nix::unistd::{Pid, close, getpgid, getpgrp, getpid, getppid};
 use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
 
 use super::terminal::Terminal;
@@ -107,12 +108,24 @@ impl Under {
         if getppid().as_raw() != self.parent {
             return Err(io::Error::other("the lock's holder has exited"));
         }
+        let terminal = Terminal::open();
         if self.foreground {
-            Terminal::open().give_to(getpgrp());
+            terminal.give_to(getpgrp());
+        } else if can_pass_on(&terminal) {
+            // A job asks for the terminal by stopping on these signals, but an interactive shell
+            // ignores them in `$(…)`. SIGTSTP stays ignored: that shell can't handle a stop.
+            signals::reset_on_exec(&[SIGTTIN, SIGTTOU])?;
         }
         signals::handled().thread_unblock()?;
         Err(Command::new(&self.program[0])
             .args(&self.program[1..])
             .exec())
     }
+}
+
+/// Whether the supervisor has the terminal, and no other program is reading keys from it. A program
+/// that ignores SIGTTIN, such as a shell at its prompt, could not ask for the terminal back.
+fn can_pass_on(terminal: &Terminal) -> bool {
+    getpgid(Some(getppid())).is_ok_and(|supervisor| terminal.belongs_to(supervisor))
+        && terminal.is_in_canonical_mode()
 }

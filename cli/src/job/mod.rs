@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use humantime::format_duration;
 use nix::sys::signal::Signal::{self, *};
-use nix::sys::signal::{kill, killpg};
+use nix::sys::signal::{SigSet, kill, killpg};
 use nix::unistd::{Pid, getpgid, getpgrp, getpid};
 use redquorum::{LeaseHandle, LossReason};
 use rustix::process::{WaitOptions, WaitStatus, wait};
@@ -33,7 +33,10 @@ use self::tree::ProcessTree;
 use self::watchdog::Watchdog;
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::signals::{Signals, deliver_pending, make_pending, take_default_action};
+use crate::signals::{
+    Signals, deliver_pending, is_ignored, is_ignored_by, is_pending, make_pending,
+    take_default_action,
+};
 use crate::stderr;
 
 /// The time between SIGTERM and SIGKILL once the lock is lost, and another host may hold it.
@@ -69,8 +72,8 @@ pub struct Job {
     stopped_by: Option<Signal>,
     /// The supervisor got a stop signal, and will suspend itself once the program has stopped.
     stop_requested: bool,
-    /// The supervisor has sent SIGTSTP to its own process group, but has not stopped yet.
-    stop_pending: bool,
+    /// The stop signal that the supervisor has sent to its own process group, until it has stopped.
+    pending_stop: Option<Signal>,
     /// The terminating signal that was forwarded to the job. SIGTERM takes precedence over SIGINT.
     cancelled_by: Option<Signal>,
     /// The program was still running at the time limit.
@@ -142,7 +145,9 @@ impl Job {
         if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
             tracing::warn!(%error, "orphans that leave the job's process group can't be tracked");
         }
+        // The caller may have ignored SIGCHLD, which the handler undoes, or blocked it.
         let child_changed = unix::signal(SignalKind::child())?;
+        SigSet::from(SIGCHLD).thread_unblock()?;
         let terminal = Terminal::open();
         let mut watchdog = Watchdog::spawn()?;
         let foreground = is_interactive() && terminal.belongs_to(getpgrp());
@@ -172,7 +177,7 @@ impl Job {
             status: None,
             stopped_by: None,
             stop_requested: false,
-            stop_pending: false,
+            pending_stop: None,
             cancelled_by: None,
             is_overdue: false,
         })
@@ -330,14 +335,20 @@ impl Job {
             SIGTTIN | SIGTTOU if self.terminal.transfer(self.group, getpgrp()) => {
                 return signal_own_group(SIGCONT);
             }
+            SIGTSTP | SIGTTIN | SIGTTOU if is_ignored(signal) => return,
             SIGTSTP | SIGTTIN | SIGTTOU => {
                 self.stop_requested = true;
                 killpg(self.group, SIGTSTP)
             }
+            // This SIGCONT is older than the supervisor's own stop signal, or it would have
+            // discarded that signal.
+            SIGCONT if self.pending_stop.is_some_and(is_pending) => return,
             SIGCONT if self.stopped_by.is_some() && lease.is_valid() => return self.resume(),
             SIGCONT => return,
             SIGTERM | SIGINT => {
-                if self.cancelled_by != Some(SIGTERM) {
+                // After `redquorum run … &` in a script, Ctrl-C is not meant for the job.
+                let has_no_effect = is_ignored(signal) && is_ignored_by(self.program, signal);
+                if !has_no_effect && self.cancelled_by != Some(SIGTERM) {
                     self.cancelled_by = Some(signal);
                 }
                 killpg(self.group, signal)
@@ -371,13 +382,13 @@ impl Job {
                 self.output.notice(format!("suspended: continue the job within {left:.1?}, or it loses the lock and is killed"));
             }
             // Raise SIGTSTP before waiting for the notice, so that a SIGCONT meanwhile cancels it.
-            if !self.stop_pending {
+            let stop = self.pending_stop.take().unwrap_or_else(|| {
                 make_pending(SIGTSTP);
-            }
-            self.stop_pending = false;
+                SIGTSTP
+            });
             stderr::catch_up();
-            deliver_pending(SIGTSTP);
-            // Without a parent shell, SIGTSTP does not stop the supervisor, and the job may stop
+            deliver_pending(stop);
+            // Without a parent shell, the signal does not stop the supervisor, and the job may stop
             // again at once. Sleep to avoid a busy loop.
             sleep(POLL_INTERVAL).await;
             if lease.is_valid() {
@@ -385,15 +396,35 @@ impl Job {
             }
         } else if needs_terminal && self.terminal.transfer(getpgrp(), self.group) {
             self.resume();
-        } else if !self.stop_pending && (needs_terminal || self.terminal.belongs_to(self.group)) {
-            // Make our own SIGTSTP pending first. If the shell continues the group before the
-            // supervisor has stopped, the shell's SIGCONT then cancels the stop.
-            make_pending(SIGTSTP);
-            self.stop_pending = true;
-            // Signal the whole process group, so that a calling script stops too. The supervisor
-            // also receives this signal, and then sets `stop_requested`.
-            signal_own_group(SIGTSTP);
+        } else if self.pending_stop.is_none() {
+            if needs_terminal {
+                // With the same signal, an enclosing `run` knows that it must pass the terminal on.
+                // If the supervisor can't stop, the job waits until the terminal comes back.
+                if let Some(stop) = [signal, SIGTSTP]
+                    .into_iter()
+                    .find(|stop| !is_ignored(*stop))
+                {
+                    self.stop_own_group(stop);
+                }
+            } else if self.terminal.belongs_to(self.group) {
+                if !is_ignored(SIGTSTP) {
+                    self.stop_own_group(SIGTSTP);
+                } else if lease.is_valid() {
+                    // No shell would notice the stop, so the terminal would hang.
+                    self.resume();
+                }
+            }
         }
+    }
+
+    fn stop_own_group(&mut self, signal: Signal) {
+        // Make our own signal pending first. If the shell continues the group before the supervisor
+        // has stopped, the shell's SIGCONT then cancels the stop.
+        make_pending(signal);
+        self.pending_stop = Some(signal);
+        // Signal the whole process group, so that a calling script stops too. The supervisor also
+        // receives this signal, and then sets `stop_requested`.
+        signal_own_group(signal);
     }
 
     fn resume(&mut self) {
@@ -401,7 +432,7 @@ impl Job {
             self.terminal.transfer(getpgrp(), self.group);
         }
         self.stopped_by = None;
-        self.stop_pending = false;
+        self.pending_stop = None;
         // `killpg` fails only if the job has exited.
         let _ = killpg(self.group, SIGCONT);
     }

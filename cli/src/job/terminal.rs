@@ -4,6 +4,7 @@
 use std::fs::File;
 
 use nix::unistd::{Pid, tcgetpgrp, tcsetpgrp};
+use rustix::termios::{LocalModes, tcgetattr};
 
 pub struct Terminal(Option<File>);
 
@@ -20,6 +21,12 @@ impl Terminal {
         self.0
             .as_ref()
             .is_some_and(|tty| tcgetpgrp(tty) == Ok(group))
+    }
+
+    /// Whether input is read by lines. Line editors and full-screen programs turn that off.
+    pub fn is_in_canonical_mode(&self) -> bool {
+        let settings = self.0.as_ref().and_then(|tty| tcgetattr(tty).ok());
+        settings.is_some_and(|settings| settings.local_modes.contains(LocalModes::ICANON))
     }
 
     /// Makes `group` the foreground process group. The caller must have blocked SIGTTOU.

@@ -14,6 +14,8 @@ mod foreign;
 mod health;
 mod help;
 mod helpers;
+#[cfg(target_os = "linux")]
+mod inherited_signals;
 mod launch;
 mod listing;
 mod minimum_hold;

@@ -7,11 +7,12 @@ use crate::support::process::is_running;
 use crate::support::wait::eventually;
 
 /// Directly, in a pipeline, from a script, and nested.
-const ASKING: [&str; 5] = [
+const ASKING: [&str; 6] = [
     "redquorum run a -- sh ask\n",
     "redquorum run a -- sh ask | cat\n",
     "sh -c 'redquorum run a -- sh ask; true'\n",
     "redquorum run a -- redquorum run b -- sh ask\n",
+    "redquorum run a -- redquorum run b -- sh ask | cat\n",
     "redquorum run a -- sh ask </dev/null\n",
 ];
 
