@@ -28,6 +28,9 @@ const PROMPT: Duration = Duration::from_millis(250);
 /// How long a replica is away. Nearly all clients notice that, and check the address.
 const REPLICA_OUTAGE: Duration = Duration::from_secs(12);
 
+/// A fleet that has settled makes no dial in this last part of a turn.
+const LAST_PART: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     ShortStalls,
@@ -35,6 +38,8 @@ enum Fault {
     Reset,
     ReplicaRestart,
     ReplicaStalls,
+    /// A stall, long after the replica has left for good.
+    StallWithoutReplica,
 }
 
 #[tokio::main]
@@ -60,6 +65,10 @@ async fn main() -> ExitCode {
             "replica-restart-500",
             "the same: a replica is down for 12 s",
         ),
+        (
+            "replica-gone-500",
+            "the same: a stall of 2 s, after a replica has left for good",
+        ),
         ("stall-1000", "1 000 clients, RSA 2048: a stall of 2 s"),
         ("reset-1000", "the same: all connections are reset"),
     ];
@@ -71,6 +80,7 @@ async fn main() -> ExitCode {
             "replica-restart" => (Fault::ReplicaRestart, 200, "rsa:4096"),
             "replica-stalls" => (Fault::ReplicaStalls, 200, "rsa:4096"),
             "replica-restart-500" => (Fault::ReplicaRestart, 500, "rsa:2048"),
+            "replica-gone-500" => (Fault::StallWithoutReplica, 500, "rsa:2048"),
             "stall-500" => (Fault::Stall, 500, "rsa:2048"),
             "reset-500" => (Fault::Reset, 500, "rsa:2048"),
             "stall-1000" => (Fault::Stall, 1_000, "rsa:2048"),
@@ -94,7 +104,10 @@ async fn measure(
         .serve(&server, "here", &["tls-auth-clients", "no"])
         .await;
     let mut replica = None;
-    if matches!(fault, Fault::ReplicaRestart | Fault::ReplicaStalls) {
+    if matches!(
+        fault,
+        Fault::ReplicaRestart | Fault::ReplicaStalls | Fault::StallWithoutReplica
+    ) {
         replica.insert(Server::start().await).follow(&server).await;
     }
     let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
@@ -144,6 +157,10 @@ async fn measure(
     }));
     sleep(Duration::from_secs(2)).await;
 
+    if let Some(mut gone) = replica.take_if(|_| fault == Fault::StallWithoutReplica) {
+        gone.kill();
+        sleep(REPLICA_OUTAGE).await;
+    }
     let dials_before = info(&bystander, "total_connections_received").await;
     let began = Instant::now();
     match &mut replica {
@@ -151,7 +168,10 @@ async fn measure(
         None => fail_primary(fault, &mut server, &bystander).await,
     }
     let ended = Instant::now();
-    sleep(length).await;
+    sleep(length.saturating_sub(LAST_PART)).await;
+    let dials_so_far = info(&bystander, "total_connections_received").await;
+    sleep(length.min(LAST_PART)).await;
+    let last_dials = info(&bystander, "total_connections_received").await - dials_so_far;
     let [locks_well, gets_well] = [&locks, &gets].map(|calls| calls.well_after(ended));
     let slowest = gets.slowest_since(began);
     let lost = std::iter::from_fn(|| holders.try_join_next()).count();
@@ -161,10 +181,14 @@ async fn measure(
 
     // The largest fleet shows what happens beyond the size that the manual advises.
     let has_bars = count < 1_000;
-    let is_harmless = !matches!(fault, Fault::Stall | Fault::Reset);
+    let is_harmless = !matches!(
+        fault,
+        Fault::Stall | Fault::Reset | Fault::StallWithoutReplica
+    );
     let most_dials = match fault {
         Fault::ShortStalls => 0.0,
         Fault::Stall | Fault::Reset => 1.5,
+        Fault::StallWithoutReplica => 2.0,
         Fault::ReplicaRestart => 1.0,
         Fault::ReplicaStalls => 5.0,
     };
@@ -189,6 +213,12 @@ async fn measure(
             dials / connections,
             Some(most_dials),
         ),
+        worst(
+            "in the last 10 s",
+            "dials",
+            last_dials,
+            (fault == Fault::StallWithoutReplica).then_some(0.0),
+        ),
     ]
 }
 
@@ -211,7 +241,7 @@ async fn fail_replica(fault: Fault, replica: &mut Server, primary: &Server) {
 async fn fail_primary(fault: Fault, server: &mut Server, bystander: &MultiplexedConnection) {
     let stalls: &[u64] = match fault {
         Fault::ShortStalls => &[300; 5],
-        Fault::Stall => &[2_000],
+        Fault::Stall | Fault::StallWithoutReplica => &[2_000],
         Fault::ReplicaRestart | Fault::ReplicaStalls => {
             unreachable!("it is a fault of the replica")
         }

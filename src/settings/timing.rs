@@ -233,9 +233,9 @@ pub(crate) const REPLICA_SILENT_AFTER: Duration = secs(2);
 /// the primary lacks a replica.
 pub(crate) const ADDRESS_CHECK_SPREAD: Duration = secs(5);
 
-/// While a replica stays away, hangs of the primary cause at most one more check in this time.
-/// Otherwise the checks of many clients could keep causing the next hang.
-pub(crate) const ADDRESS_RECHECK_PAUSE: Duration = secs(30);
+/// A check of the address is due at most this long after a hang began, unless the hang ends too late
+/// for that. The dial follows within half a second, and S13 allows 13 s.
+pub(crate) const ADDRESS_CHECK_AFTER_HANG_WITHIN: Duration = secs(12);
 
 /// The initial interval between tries to prove that a promotion was a switchover, which lost no
 /// write.

@@ -16,6 +16,8 @@
 //!   becomes a replica. Sentinel closes its connections. The clocks' rates are at most 0.43 % off.
 //! - After a crash, the old primary is replaced within 5 s.
 //! - A frozen primary is replaced within 12 s, and resumes up to 12 s after the endpoint has moved.
+//!   In half of these runs, the replica is silent or gone long before, and the primary has hung once
+//!   or twice since then.
 //! - In a partition, the old primary goes on for ever, with one sentinel and some clients. Other
 //!   clients reach the new side, or both. At an endpoint, it has `min-replicas-to-write`.
 //!
@@ -37,7 +39,7 @@ use super::world::World;
 use crate::checks::leaks;
 use crate::workload::failover_client;
 use crate::workload::failover_plan::{
-    ClientFault, ClientFaultKind, Failover, Kind, Plan, Route, SENTINELS, SERVERS, Side,
+    ClientFault, ClientFaultKind, Failover, Kind, Plan, Relapse, Route, SENTINELS, SERVERS, Side,
 };
 
 /// The seeds from this one on are failovers.
@@ -78,6 +80,9 @@ pub(crate) fn apply(world: &Rc<World>, plan: &Plan, scheduler: &mut Scheduler) {
             .iter()
             .for_each(|replica| replica.demote());
     }
+    if let Some(relapse) = &plan.relapse {
+        advance_relapse(world, relapse);
+    }
     for failover in &plan.failovers {
         advance(world, plan, failover);
     }
@@ -90,6 +95,24 @@ pub(crate) fn apply(world: &Rc<World>, plan: &Plan, scheduler: &mut Scheduler) {
         && [fault.begins, fault.ends].contains(&now())
     {
         toggle(world, plan, scheduler, fault);
+    }
+}
+
+fn advance_relapse(world: &World, relapse: &Relapse) {
+    if now() == relapse.replica_leaves {
+        world.tell(format_args!("--- a replica leaves m0"));
+        match relapse.is_silent {
+            true => world.masters[0].lose_touch_with_replica(),
+            false => world.masters[0].set_replicas(SERVERS as u32 - 2),
+        }
+    }
+    for hang in &relapse.hangs {
+        for (time, health) in [(hang.start, Health::Stalled), (hang.end, Health::Up)] {
+            if now() == time {
+                world.tell(format_args!("--- m0 is {health:?}"));
+                world.network().set_master(0, health);
+            }
+        }
     }
 }
 
@@ -127,7 +150,9 @@ fn advance(world: &World, plan: &Plan, failover: &Failover) {
     }
     if is_due(failover.thawed, "the old primary resumes") {
         // It reads the acknowledgements that the replica sent before its promotion.
-        old.lose_touch_with_replica();
+        if plan.relapse.is_none() {
+            old.lose_touch_with_replica();
+        }
         world.network().set_master(old.index, Health::Up);
     }
     if is_due(failover.demoted, "the old primary is demoted") {

@@ -1,5 +1,6 @@
 //! The plan that a seed draws for a failover run: the set-up, and the time of each step.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use redquorum_test_support::rng::Rng;
@@ -21,6 +22,9 @@ const SENTINEL_OVERLAP: Duration = ms(10_000);
 /// From one write that a client sends to probe a primary until the next: a second and a round trip.
 const PROBE_PERIOD: Duration = ms(1100);
 
+/// S13: a client may miss a shorter hang, and then has no sign that a lost replica was promoted.
+const SHORTEST_NOTICED_HANG: Duration = ms(2000);
+
 /// Seeds take these in turn, so that a few seeds have them all. Without a route, the seed picks
 /// one.
 const SCENARIOS: [(Option<Route>, Kind); 8] = [
@@ -41,6 +45,7 @@ pub(crate) struct Plan {
     pub(crate) needs_replica: bool,
     /// One, or two within one quarantine.
     pub(crate) failovers: Vec<Failover>,
+    pub(crate) relapse: Option<Relapse>,
     pub(crate) clients: Vec<Client>,
     pub(crate) client_fault: Option<ClientFault>,
     /// A partition makes connections hang. Otherwise it loses their packets, and refuses new ones.
@@ -96,6 +101,15 @@ pub(crate) struct Failover {
     pub(crate) resynced: Duration,
 }
 
+/// Before a [`Kind::Freeze`], the replica that will be promoted is away, and the primary hangs.
+#[derive(Clone, Debug)]
+pub(crate) struct Relapse {
+    pub(crate) replica_leaves: Duration,
+    /// The primary still lists the replica, because the connection was not closed.
+    pub(crate) is_silent: bool,
+    pub(crate) hangs: Vec<Range<Duration>>,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     pub(crate) starts: Duration,
@@ -148,7 +162,15 @@ impl Plan {
             (old, begins) = (first.new, first.ends() + dice.up_to(ms(6000)));
             failovers.push(first);
         }
+        let has_relapse = kind == Kind::Freeze && failovers.is_empty() && dice.chance(60);
+        let relapse = has_relapse.then(|| Relapse::new(dice, begins));
+        if let Some(hang) = relapse.as_ref().and_then(|relapse| relapse.hangs.last()) {
+            begins = Relapse::next_hang(dice, hang);
+        }
         let mut last = Failover::new(dice, route, kind, old, begins);
+        if has_relapse {
+            last.thawed = last.thawed.max(begins + SHORTEST_NOTICED_HANG);
+        }
         if planted == Planted::NoDemotion && last.kind == Kind::Forced {
             (last.abandoned, last.demoted, last.resynced) = (NEVER, NEVER, NEVER);
         }
@@ -159,7 +181,7 @@ impl Plan {
             Route::Sentinel => planted == Planted::LyingSentinel,
             Route::Endpoint => planted == Planted::NoDemotion,
         };
-        Self {
+        let mut plan = Self {
             route,
             needs_replica: needs_replica && !is_unfenced,
             clients: (0..CLIENTS)
@@ -168,7 +190,17 @@ impl Plan {
             client_fault: dice.chance(40).then(|| ClientFault::new(dice, begins)),
             partition_hangs: dice.chance(50),
             failovers,
+            relapse,
+        };
+        // S13 covers only clients that have seen the replica, and a new one can't once it is gone.
+        if let Some(relapse) = plan.relapse.as_ref().filter(|relapse| !relapse.is_silent) {
+            for client in &mut plan.clients {
+                client.starts = client.starts.min(relapse.replica_leaves - ms(300));
+            }
+            plan.client_fault
+                .take_if(|fault| fault.kind == ClientFaultKind::Crash);
         }
+        plan
     }
 
     /// One failover, for clients that the test starts itself. Also returns from when they can find
@@ -188,6 +220,7 @@ impl Plan {
             route,
             needs_replica: false,
             failovers: vec![Failover::new(&mut Rng::of(1), route, kind, 0, begins)],
+            relapse: None,
             clients: vec![client; clients],
             client_fault: None,
             partition_hangs: false,
@@ -365,6 +398,31 @@ impl Failover {
     /// When the group is whole again after a planned failover.
     fn ends(&self) -> Duration {
         self.resynced.max(self.followed).max(self.routed) + ms(1)
+    }
+}
+
+impl Relapse {
+    /// S13 lets a client postpone a check after three in a row have run into a hang. So before two
+    /// earlier hangs, there is time for the check that follows the loss.
+    fn new(dice: &mut Rng, replica_leaves: Duration) -> Self {
+        let hang = |dice: &mut Rng, begins| begins..begins + ms(600) + dice.up_to(ms(2000));
+        let is_repeated = dice.chance(50);
+        let begins = replica_leaves + ms(15_000) * u32::from(is_repeated) + dice.up_to(ms(8000));
+        let mut hangs = vec![hang(dice, begins)];
+        if is_repeated {
+            let begins = Self::next_hang(dice, &hangs[0]);
+            hangs.push(hang(dice, begins));
+        }
+        Self {
+            replica_leaves,
+            is_silent: dice.chance(50),
+            hangs,
+        }
+    }
+
+    /// P1 needs a server that works for 2.7 s between two outages.
+    fn next_hang(dice: &mut Rng, last: &Range<Duration>) -> Duration {
+        last.end + ms(2700) + dice.up_to(ms(8000))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Detects that a fixed address (a DNS name or a proxy) has moved to another server while the old
 //! server stays up. The signs are that the server refuses writes, or has lost a replica
-//! (`replicas.rs`).
+//! (`replicas/`).
 //!
 //! Only a new connection shows where the address leads now. The open connection is kept until a new
 //! one reaches another server, because reconnecting interrupts commands, and costs a quarantine if
@@ -35,6 +35,7 @@ pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled 
     };
     // When the last dial began that has found this server at the address.
     let mut checked = None;
+    let mut last_dial = None;
     let mut trials = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -56,9 +57,15 @@ pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled 
             () = sleep(CONFIRM_INTERVAL / 2) => {
                 // A trial waits for another connection's dial, whose result then makes it needless.
                 checked = checked.max(link.master_info.last_at_address(&session.status));
+                // Refused writes repeat their requests, and a failed dial is repeated too. So only
+                // the first dial for a lost replica skips the backoff.
+                let for_replica = session.status.address_checks.last_requested();
+                let is_first = for_replica > checked.max(last_dial);
+                let priority = if is_first { Priority::AddressCheck } else { Priority::Trial };
                 if last_requested() > checked
-                    && let Some(dial) = link.begin_dial(&session.endpoint, Priority::Trial)
+                    && let Some(dial) = link.begin_dial(&session.endpoint, priority)
                 {
+                    last_dial = Some(dial.began);
                     trials.push(join(ready(dial.began), reach_another_server(link, session, dial)));
                 }
             }

@@ -23,6 +23,7 @@ pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
     loop {
         link.wait_until(Liveness::is_silent).await;
         let since = link.queue().liveness.silent_since();
+        let last_reply = link.queue().liveness.replied_at().min(since);
         if measure_round_trip(link, session).await.is_err() {
             return Cause::Broken;
         }
@@ -41,7 +42,7 @@ pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
         // Notifications may have been missed.
         link.owner.listener.on_all_changed();
         if since.elapsed() >= REDIAL_SILENT_AFTER {
-            session.status.record_hang(since);
+            session.status.record_hang(last_reply);
         }
     }
 }

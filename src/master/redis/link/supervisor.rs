@@ -12,8 +12,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::liveness::State;
+use super::replicas::ReplicaWatch;
 use super::switchover::{self, OldPrimary};
-use super::{address, handshake, replicas, sender, silence, upkeep};
+use super::{address, handshake, sender, silence, upkeep};
 use crate::format::token::{ClientName, Token};
 use crate::master::redis::link::Link;
 use crate::master::redis::route::{Dialled, Pushes};
@@ -79,13 +80,20 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
             never = report_outage(link, &mut log) => never,
         };
         log!(DEBUG, master = text(link.route.address()), "connected");
-        replicas::check_after_handshake(link, &session, &dialled.dial, previous);
+        let mut replicas = ReplicaWatch::new(link, &session, &dialled.dial, previous);
         let session = Arc::new(session);
         let cause;
-        (cause, trial) =
-            serve_connection(link, &session, dialled, &mut old_primary, &mut log).await;
+        (cause, trial) = serve_connection(
+            link,
+            &session,
+            dialled,
+            &mut old_primary,
+            &mut replicas,
+            &mut log,
+        )
+        .await;
         session.end(cause);
-        previous = Some((session.server_term(), session.status.replicas.borrow().most));
+        previous = Some(replicas.end(&session));
         log!(
             DEBUG,
             master = text(link.route.address()),
@@ -155,6 +163,7 @@ async fn serve_connection(
     session: &Arc<Session>,
     mut dialled: Dialled,
     old_primary: &mut Option<OldPrimary>,
+    replicas: &mut ReplicaWatch,
     log: &mut VoteLog<'_>,
 ) -> (Cause, Option<Dialled>) {
     // Unconfirmed releases go before any other command (S7). After a timeout they are retried
@@ -200,6 +209,7 @@ async fn serve_connection(
             Cause::Unused
         }
         cause = upkeep::run(link, session, dialled.login) => cause,
+        never = replicas.run(link, session) => never,
         cause = silence::ping_while_silent(link, session) => cause,
         trial = silence::replacement(link, session) => return (Cause::Silent, Some(trial)),
         trial = address::replacement(link, session) => return (Cause::AddressMoved, Some(trial)),

@@ -4,8 +4,8 @@ use std::future::pending;
 
 use tokio::time::{Instant, sleep};
 
+use super::handshake;
 use super::liveness::Liveness;
-use super::{handshake, replicas};
 use crate::core::LimitedPause;
 use crate::master::Topic;
 use crate::master::redis::link::Link;
@@ -34,7 +34,6 @@ pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> Cause {
         cause = end_limited_pause(link, session) => cause,
         cause = watch_silent_node(link, session) => cause,
         cause = renew_login(link, session, login) => cause,
-        never = replicas::watch(link, session) => never,
     }
 }
 

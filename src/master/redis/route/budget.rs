@@ -22,6 +22,9 @@ pub(crate) enum Priority {
     /// The caller has a connection or another dial, or is idle. This dial waits for the backoff,
     /// and waits several seconds for any dial that is under way.
     Trial,
+    /// The primary may have been replaced, and the overlap is running out. This dial waits like a
+    /// trial for any dial that is under way, but not for the backoff.
+    AddressCheck,
     /// The caller has no connection. This dial waits for the backoff.
     Reconnect,
     /// A held lock is at stake. This dial waits only while the server works on an earlier dial.
@@ -73,6 +76,7 @@ impl Budget {
         let has_backed_off = is_over(self.backoff_began, self.backoff);
         let may_begin = match priority {
             Priority::Trial => has_backed_off && is_over(last_progress, patience),
+            Priority::AddressCheck => is_over(last_progress, patience),
             Priority::Reconnect => has_backed_off,
             Priority::Holder => is_over(self.answered_late_at, patience / 2),
             Priority::Urgent => true,
@@ -142,6 +146,7 @@ mod tests {
                 budget.end(now, false);
                 budget.charge(now, now, *outcome);
             }
+            assert!(budget.begin(now, AddressCheck));
             assert!(budget.begin(now, Holder) && budget.begin(now, Urgent));
             assert_eq!(
                 wait(&mut budget, &mut now, Reconnect),

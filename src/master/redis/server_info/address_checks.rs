@@ -1,6 +1,7 @@
 //! What connections record in order to check whether the master's address has moved
-//! (`link/address.rs` and `link/replicas.rs`).
+//! (`link/address.rs` and `link/replicas/`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -9,7 +10,10 @@ use super::{Info, MasterInfo, ServerStatus};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::Inherited;
 use crate::runtime::random;
-use crate::settings::timing::{ADDRESS_CHECK_SPREAD, REPLICA_SILENT_AFTER};
+use crate::settings::timing::REPLICA_SILENT_AFTER;
+
+/// A server that has listed more replicas than this, one after another, lacks one of the first too.
+const MOST_REMEMBERED: usize = 256;
 
 /// Requests to check a master's address. Any dial that begins after a request can answer it.
 #[derive(Default)]
@@ -30,42 +34,56 @@ impl AddressChecks {
     }
 }
 
-/// The replicas of a primary, according to its latest `INFO`.
+/// The replicas of a primary, according to one `INFO`.
 #[derive(Clone, Default)]
+#[cfg_attr(test, derive(PartialEq, Eq, Hash))]
 pub(crate) struct Replicas {
     /// This includes a replica that is cut off, until `repl-timeout` has passed.
     pub(crate) listed: u64,
-    /// Those that have acknowledged lately. If the server shows no lag, all listed ones count.
-    pub(crate) live: u64,
-    live_addresses: Vec<String>,
-    /// The most that the link has seen listed by this server.
-    pub(crate) most: u64,
+    /// The address of each replica for which the server shows a line, and whether it is live: it has
+    /// acknowledged lately, or the server shows no lag.
+    pub(crate) lines: Vec<(Arc<str>, bool)>,
 }
 
 impl Replicas {
     /// `took` is how long the reply took. A server that is late reads acknowledgements late too.
-    pub(super) fn updated(&self, info: &Info, took: Duration) -> Self {
+    pub(super) fn of(info: &Info, took: Duration) -> Self {
         let limit = (REPLICA_SILENT_AFTER + took).as_secs();
-        let lines = info.replica_lines.iter();
-        let (live, silent): (Vec<_>, Vec<_>) =
-            lines.partition(|line| line.lag.is_none_or(|lag| lag < limit));
+        let lines = info.replica_lines.iter().map(|line| {
+            let is_live = line.lag.is_none_or(|lag| lag < limit);
+            (line.address.as_str().into(), is_live)
+        });
         Self {
             listed: info.replicas,
-            live: info.replicas.saturating_sub(silent.len() as u64),
-            live_addresses: live.iter().map(|line| line.address.clone()).collect(),
-            most: self.most.max(info.replicas),
+            lines: lines.collect(),
         }
+    }
+
+    pub(crate) fn live(&self) -> u64 {
+        let silent = self.lines.iter().filter(|(_, is_live)| !is_live);
+        self.listed.saturating_sub(silent.count() as u64)
     }
 
     /// Whether a replica that was live `before` no longer is, even if another has taken its place.
     pub(crate) fn lack_one_of(&self, before: &Self) -> bool {
-        let is_gone = |address| !self.live_addresses.contains(address);
-        self.live < before.live || before.live_addresses.iter().any(is_gone)
+        let is_lost = |line: &(_, bool)| line.1 && !self.lines.contains(line);
+        self.live() < before.live() || before.lines.iter().any(is_lost)
+    }
+
+    /// Adds the replicas that `other` lists, as live ones.
+    pub(crate) fn include(&mut self, other: &Self) {
+        self.listed = self.listed.max(other.listed);
+        for (address, _) in &other.lines {
+            let line = (address.clone(), true);
+            if self.lines.len() < MOST_REMEMBERED && !self.lines.contains(&line) {
+                self.lines.push(line);
+            }
+        }
     }
 }
 
 impl ServerStatus {
-    /// Records that the server answers again, after a hang that began at this time.
+    /// Records that the server answers again, after a hang that began no earlier than this.
     pub(crate) fn record_hang(&self, began: Instant) {
         self.last_hang
             .send_modify(|last| *last = Some(began).max(*last));
@@ -84,10 +102,10 @@ impl MasterInfo {
         (Some(found) == server.generation).then_some(dialled)
     }
 
-    /// The random pause before a check that can wait. All connections use the same one. Otherwise
-    /// the shortest would count, and the checks of a fleet would crowd into the first seconds.
-    pub(crate) fn address_check_pause(&self) -> Duration {
-        *lock(&self.address_check_pause)
-            .get_or_insert_with(|| ADDRESS_CHECK_SPREAD.mul_f64(random::fraction()))
+    /// A random number from 0 to 1, for the pause before a check that can wait. All connections use
+    /// the same one. Otherwise the shortest pause would count, and the checks of a fleet would crowd
+    /// into the first seconds.
+    pub(crate) fn address_check_jitter(&self) -> f64 {
+        *lock(&self.address_check_jitter).get_or_insert_with(random::fraction)
     }
 }

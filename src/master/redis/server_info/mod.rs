@@ -45,7 +45,7 @@ pub(crate) struct MasterInfo {
     pub(crate) address_checks: AddressChecks,
     /// The generation that the last check found at the address, and when that check began.
     found_at_address: Inherited<Option<(Arc<str>, Instant)>>,
-    address_check_pause: PerProcess<Mutex<Option<Duration>>>,
+    address_check_jitter: PerProcess<Mutex<Option<f64>>>,
     master_index: usize,
     route: Route,
     history: Inherited<History>,
@@ -65,7 +65,8 @@ pub(crate) struct ServerStatus {
     pub(crate) replication: Replication,
     /// How long a replaced primary may keep granting locks. `None` if the master can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
-    pub(crate) replicas: watch::Sender<Replicas>,
+    /// When the latest `INFO` was asked for, and the replicas that it has shown.
+    pub(crate) replicas: watch::Sender<(Instant, Replicas)>,
     /// When the latest hang began from which the connection has recovered.
     pub(crate) last_hang: watch::Sender<Option<Instant>>,
     /// The requests for an address check that concern only this connection.
@@ -90,7 +91,7 @@ impl MasterInfo {
             log: MasterLog::new(route.address().clone(), &eligibility),
             address_checks: AddressChecks::default(),
             found_at_address: Inherited::default(),
-            address_check_pause: PerProcess::new(),
+            address_check_jitter: PerProcess::new(),
             eligibility,
             master_index,
             route,
@@ -184,14 +185,13 @@ impl MasterInfo {
         connection: &Connection,
         status: &ServerStatus,
     ) -> RedisResult<bool> {
-        let asked = self.eligibility.clock.now();
+        let (asked, counted) = (self.eligibility.clock.now(), Instant::now());
         let info = Info::ask(connection).await?;
         self.record_time(&info.replication(), info.time, Some(asked));
         if info.generation() == status.generation {
             let took = self.eligibility.clock.now().since(asked);
-            status
-                .replicas
-                .send_modify(|replicas| *replicas = replicas.updated(&info, took));
+            let replicas = Replicas::of(&info, took);
+            status.replicas.send_replace((counted, replicas));
         }
         if let Some((since, name)) = status.expected_stamp.zip(info.stamp_name())
             && stamp::find(connection, &self.eligibility.key_prefix, &name).await? != Some(since)
@@ -315,7 +315,7 @@ impl MasterInfo {
             server_term,
             replication: info.replication(),
             overlaps,
-            replicas: watch::Sender::new(Replicas::default().updated(&info, Duration::ZERO)),
+            replicas: watch::Sender::new((Instant::now(), Replicas::of(&info, Duration::ZERO))),
             last_hang: watch::Sender::new(None),
             address_checks: AddressChecks::default(),
             is_cluster_node: info.is_cluster_node,

@@ -163,6 +163,61 @@ fn s13_a_primary_that_is_replaced_in_its_second_freeze_is_left_within_the_overla
 }
 
 #[test]
+fn s13_a_primary_that_keeps_hanging_beside_a_lost_replica_is_left_within_the_overlap() {
+    for is_silent in [true, false] {
+        for (earlier_hangs, apart) in [(1, 4_000), (1, 10_500), (2, 6_000), (4, 14_000)] {
+            let mut sim = with_three_clients(1);
+            sim.run_until(0);
+            match is_silent {
+                true => sim.world.masters[0].lose_touch_with_replica(),
+                false => sim.world.masters[0].set_replicas(0),
+            }
+            let mut frozen = 14_000;
+            for _ in 0..earlier_hangs {
+                stall(&mut sim, frozen, frozen + 2_000);
+                frozen += apart;
+            }
+            stall(&mut sim, frozen, frozen + 2_000);
+            move_address(&sim);
+            stall(&mut sim, frozen + 2_000, frozen + 3_000);
+            let have_left = have_all_left(&mut sim, frozen + 2_000);
+            assert!(have_left, "{is_silent}, {earlier_hangs}, {apart}");
+        }
+    }
+}
+
+#[test]
+fn s13_a_replica_that_was_replaced_before_a_freeze_still_counts() {
+    let mut sim = with_three_clients(1);
+    sim.run_until(0);
+    sim.world.masters[0].server().replication.replica_port += 1;
+    stall(&mut sim, 14_000, 16_000);
+    move_address(&sim);
+    stall(&mut sim, 16_000, 17_000);
+    assert!(have_all_left(&mut sim, 16_000));
+}
+
+/// The trials of the earlier hangs were wasted, so the client's backoff is at its limit.
+#[test]
+fn s13_a_primary_that_has_hung_many_times_is_left_within_the_overlap() {
+    for thawed in [4_000, 5_500, 7_000] {
+        let mut sim = group(Route::Endpoint);
+        for client in 0..3 {
+            sim.start(client, keep_requesting);
+        }
+        for hang in 0..40 {
+            stall(&mut sim, hang * 2_500, hang * 2_500 + 2_000);
+        }
+        stall(&mut sim, 110_000, 112_000);
+        move_address(&sim);
+        stall(&mut sim, 112_000, 112_000 + thawed);
+        sim.world.masters[0].lose_touch_with_replica();
+        // The promotion may have come 2 s before the move.
+        assert!(have_all_left(&mut sim, 110_000), "{thawed}");
+    }
+}
+
+#[test]
 fn s13_a_primary_that_was_cut_off_during_a_reconnect_is_left_within_the_overlap() {
     let mut sim = with_three_clients(1);
     sim.run_until(2_000);
@@ -228,4 +283,9 @@ fn p5_a_lost_replica_costs_one_dial_for_each_connection_at_most() {
 #[test]
 fn s13_the_first_seeds_with_a_frozen_primary_are_sound() {
     run_first(8, |plan| plan.last().kind == Kind::Freeze);
+}
+
+#[test]
+fn s13_the_first_seeds_with_a_primary_that_has_hung_before_are_sound() {
+    run_first(8, |plan| plan.relapse.is_some());
 }

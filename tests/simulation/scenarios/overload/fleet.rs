@@ -35,6 +35,8 @@ enum Fault {
     LostReplica,
     /// The same, and the primary stops for 2 s.
     StallAndLostReplica,
+    /// The primary stops for 2 s, long after the loss.
+    StallAfterLostReplica,
 }
 
 const FAULTS: [Fault; 7] = [
@@ -80,10 +82,11 @@ fn recover(mut setting: Setting, holders: usize, handshake: Duration, fault: Fau
         quarantine = plan.overlap() + DEFAULT_TTL;
         fault_ends = found;
         setting = with_nodes(plan, setting);
-    } else if matches!(fault, Fault::LostReplica | Fault::StallAndLostReplica) {
-        let never = ms(3_600_000);
-        let (plan, _) = Plan::of_fleet(Route::Endpoint, failover_plan::Kind::Crash, clients, never);
-        setting = with_nodes(plan, setting);
+    } else if matches!(
+        fault,
+        Fault::LostReplica | Fault::StallAndLostReplica | Fault::StallAfterLostReplica
+    ) {
+        setting = behind_endpoint(setting);
     }
     let sentinels = setting.group.as_ref().map_or(0, |plan| plan.nodes() - 3);
     let connections = clients * (2 * masters + sentinels);
@@ -91,10 +94,13 @@ fn recover(mut setting: Setting, holders: usize, handshake: Duration, fault: Fau
     if fault != Fault::Start {
         fleet.settle();
     }
+    if fault == Fault::StallAfterLostReplica {
+        lose_replica_for_good(&mut fleet);
+    }
     fleet.set_costs(costs(handshake));
     let world = fleet.world.clone();
     match fault {
-        Fault::Stall => fleet.stall(ms(2_000)),
+        Fault::Stall | Fault::StallAfterLostReplica => fleet.stall(ms(2_000)),
         Fault::Reset => (0..world.masters.len()).for_each(|master| world.reset_connections(master)),
         Fault::Restart => {
             world.kill(0);
@@ -118,6 +124,9 @@ fn recover(mut setting: Setting, holders: usize, handshake: Duration, fault: Fau
     print!("{clients} clients, {masters} masters, {handshake:?} for a handshake, {fault:?}: ");
     let took = fleet.assert_recovers_within(3 * handshakes + quarantine + ms(2_000));
     let dials_per_connection = fleet.dials() as f64 / connections as f64;
+    if fault == Fault::StallAfterLostReplica {
+        assert_checks_end(&mut fleet);
+    }
     let losses = fleet.results.take().losses;
     println!(
         "well after {took:?}, {dials_per_connection:.2} dials for each connection, {} of {holders} locks lost",
@@ -128,6 +137,32 @@ fn recover(mut setting: Setting, holders: usize, handshake: Duration, fault: Fau
         dials_per_connection,
         losses,
     }
+}
+
+fn behind_endpoint(setting: Setting) -> Setting {
+    let (crash, never) = (failover_plan::Kind::Crash, ms(3_600_000));
+    let (plan, _) = Plan::of_fleet(Route::Endpoint, crash, setting.clients, never);
+    with_nodes(plan, setting)
+}
+
+/// Returns when all clients have checked their address. Dials are counted from then on.
+fn lose_replica_for_good(fleet: &mut Fleet) {
+    fleet.world.masters[0].set_replicas(1);
+    fleet.run_for(ms(12_000));
+    fleet.world.network().accepted = 0;
+}
+
+/// Runs until there has been no dial for longer than the overlap, and returns when that time began.
+fn assert_checks_end(fleet: &mut Fleet) -> Duration {
+    let (began, period) = (now(), ms(20_000));
+    for _ in 0..12 {
+        let before = fleet.dials();
+        fleet.run_for(period);
+        if fleet.dials() == before {
+            return now() - began - period;
+        }
+    }
+    panic!("the clients keep dialling: {} dials", fleet.dials());
 }
 
 #[test]
@@ -216,6 +251,35 @@ fn p5_the_address_checks_of_a_fleet_cost_no_held_lock() {
     for fault in [Fault::LostReplica, Fault::StallAndLostReplica] {
         let recovery = recover(setting(100, 1), HOLDERS, ms(40), fault);
         assert_eq!(recovery.losses, [""; 0]);
+    }
+}
+
+/// One handshake for each client takes the server 2 s.
+#[test]
+fn p5_the_address_checks_after_a_stall_end_by_themselves_and_cost_no_held_lock() {
+    let recovery = recover(
+        setting(50, 1),
+        HOLDERS,
+        ms(40),
+        Fault::StallAfterLostReplica,
+    );
+    assert_eq!(recovery.losses, [""; 0]);
+}
+
+/// One handshake for each client takes the server up to 15 s. Such checks can't be spread widely
+/// enough within the overlap, so each round of them causes the next hang until they are postponed.
+#[test]
+#[ignore = "needs an optimised build: make simulate-fleet"]
+fn p5_the_address_checks_of_a_fleet_beyond_the_limit_end_too() {
+    for handshake in [20, 40, 75].map(ms) {
+        let mut fleet = Fleet::start(behind_endpoint(setting(200, 1)), 0, RATE);
+        fleet.settle();
+        lose_replica_for_good(&mut fleet);
+        fleet.set_costs(costs(handshake));
+        fleet.stall(ms(2_000));
+        let took = assert_checks_end(&mut fleet);
+        let dials = fleet.dials();
+        println!("200 clients, {handshake:?} for a handshake: {dials} dials within {took:?}");
     }
 }
 

@@ -1,0 +1,102 @@
+//! Requests a check of a fixed address when its primary lacks a replica, because that replica may
+//! have been promoted. A primary that nobody demotes shows no other sign of a failover.
+//!
+//! `schedule.rs` decides when. This file tells it what the connection sees, and takes its steps.
+
+mod schedule;
+
+use std::future::pending;
+
+use futures::future::OptionFuture;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+
+use self::schedule::{Schedule, Step};
+use super::Link;
+use super::upkeep::until_responsive;
+use crate::core::Term;
+use crate::master::redis::route::Dial;
+use crate::master::redis::session::Session;
+
+/// What one connection knows of its server's replicas. The link's next connection inherits it.
+pub(super) struct ReplicaWatch {
+    term: Term,
+    schedule: Schedule,
+}
+
+impl ReplicaWatch {
+    pub(super) fn new(link: &Link, session: &Session, dial: &Dial, previous: Option<Self>) -> Self {
+        let (now, term) = (Instant::now(), session.server_term());
+        let (_, found) = &*session.status.replicas.borrow();
+        let same_server = previous.as_ref().filter(|before| before.term.is_same(term));
+        let seen = same_server.map(|before| before.schedule.seen().clone());
+        let jitter = link.master_info.address_check_jitter();
+        let mut schedule = Schedule::new(now, jitter, found, seen.unwrap_or_default());
+        // A primary that has just taken over has fewer replicas too, but must be spared more dials.
+        let has_taken_over = term.is_in_overlap(link.master_info.eligibility.clock.now())
+            || term.is_continued() && previous.is_some() && same_server.is_none();
+        if now - dial.began >= link.timeouts.connect && !has_taken_over {
+            let before = previous.as_ref().map(|before| before.schedule.seen());
+            schedule.record_late_handshake(now, before);
+        }
+        // The address may have moved while the server kept the handshake waiting.
+        schedule.record_hang(now, dial.began);
+        Self { term, schedule }
+    }
+
+    /// The proof of a switchover may have replaced the term since the handshake.
+    pub(super) fn end(self, session: &Session) -> Self {
+        let term = session.server_term();
+        Self { term, ..self }
+    }
+
+    pub(super) async fn run(&mut self, link: &Link, session: &Session) -> ! {
+        if link.discovery.is_some() || session.status.overlaps.is_none() {
+            pending::<()>().await;
+        }
+        // A check may become due while the server hangs, so the schedule never waits for a count.
+        let count_is_due = Notify::new();
+        tokio::select! {
+            biased;
+            never = self.follow_schedule(session, &count_is_due) => never,
+            never = count_when_due(link, session, &count_is_due) => never,
+        }
+    }
+
+    async fn follow_schedule(&mut self, session: &Session, count_is_due: &Notify) -> ! {
+        let (status, schedule) = (&session.status, &mut self.schedule);
+        let mut hangs = status.last_hang.subscribe();
+        let mut counts = status.replicas.subscribe();
+        loop {
+            tokio::select! {
+                biased;
+                Ok(()) = hangs.changed() => if let Some(began) = *hangs.borrow_and_update() {
+                    schedule.record_hang(Instant::now(), began);
+                },
+                Ok(()) = counts.changed() => {
+                    let (asked, found) = &*counts.borrow_and_update();
+                    schedule.record_count(Instant::now(), *asked, found);
+                }
+                Some(()) = OptionFuture::from(schedule.timeout().map(sleep_until)) => {
+                    match schedule.tick(Instant::now()) {
+                        Some(Step::Count) => count_is_due.notify_one(),
+                        Some(Step::Check { as_of }) => status.address_checks.request_as_of(as_of),
+                        None => {}
+                    }
+                }
+            }
+        }
+    }
+}
+
+async fn count_when_due(link: &Link, session: &Session, is_due: &Notify) -> ! {
+    loop {
+        is_due.notified().await;
+        until_responsive(link).await;
+        let polling = link
+            .master_info
+            .is_unchanged(&session.connection, &session.status);
+        // `upkeep.rs` makes the same poll, and acts on a changed server or a broken connection.
+        let _ = link.await_reply(polling).await;
+    }
+}
