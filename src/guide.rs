@@ -27,7 +27,7 @@ pages! {
     benchmarks, "docs/benchmarks.md", "Measured speed, other libraries, and when to use etcd or PostgreSQL instead.",
         "\n## Chart of free locks\n\n<style>img[src='throughput.svg'] { display: none }</style>\n",
         concat!("<div>\n", include_str!("../docs/throughput.svg"), "</div>");
-    changelog, "CHANGELOG.md", "What each release changed, and how to upgrade.";
+    changelog, "CHANGELOG.md", "What each release added and fixed.";
     cli, "docs/cli.md", "The `redquorum` command, which runs programs under locks.";
     fencing, "docs/fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
     jobs, "docs/jobs.md", "Recipes: a checkout, a scheduled job, and a worker with a leader.";
@@ -36,32 +36,39 @@ pages! {
     operations, "docs/operations.md", "Deploying the masters.";
     production, "docs/production.md", "A checklist for servers, clients and monitoring.";
     readme, "README.md", "The first lock, the features and limits, and the table of pages.";
-    runbook, "docs/runbook.md", "Procedures for maintenance and incidents.";
+    runbook, "docs/runbook.md", "Procedures for restarts, switchovers, changes of masters, and backups.";
     safety, "docs/safety.md", "The guarantees, their assumptions, and what happens when one fails.";
     servers, "docs/servers.md", "The limits of hosted and Redis-compatible servers, and the ACL rules that each feature needs.";
     settings, "docs/settings.md", "All settings, with their defaults.";
     specification, "docs/specification.md", "The exact rules of safety and progress, the protocol, and what the masters store.";
     troubleshooting, "docs/troubleshooting.md", "The most common messages, and what to do about each.";
     tutorial, "docs/tutorial.md", "How a lock works, the terms, and the defaults. Start here.";
+    upgrading, "docs/upgrading.md", "The steps from an earlier release to this one.";
     usage, "docs/guide.md", "Kinds of lock, guards, errors, shutdown, running something once, hand-over, listing locks, and tests.";
 }
 
 /// This page is now part of the [Specification](crate::guide::specification#algorithm-and-protocol).
+#[doc(hidden)]
 pub mod algorithm {}
 
 /// This page is now part of the [Guide](crate::guide::usage#kinds-of-lock).
+#[doc(hidden)]
 pub mod choosing {}
 
 /// This page is now part of [Benchmarks and alternatives](crate::guide::benchmarks#other-libraries).
+#[doc(hidden)]
 pub mod comparison {}
 
 /// This page is now part of [Porting from `SET NX` or rslock](crate::guide::migrating).
+#[doc(hidden)]
 pub mod one_server {}
 
 /// This page is now part of [Hosted servers and permissions](crate::guide::servers#permissions).
+#[doc(hidden)]
 pub mod permissions {}
 
 /// This page is now part of the [Specification](crate::guide::specification#algorithm-and-protocol).
+#[doc(hidden)]
 pub mod protocol {}
 
 /// The samples of the guides, which the tests run.
