@@ -1,5 +1,30 @@
 //! The library's timing constants, and how they depend on each other. A few more are in `core/`,
 //! which must build without this module.
+//!
+//! # Timeouts
+//!
+//! These limit how long a round waits for masters. The short and the long timeout are the basic
+//! two. The setting `master_timeout` replaces their default lengths, but a longer reply timeout
+//! still raises both.
+//!
+//! | timeout | limits the wait for | length | defined by |
+//! |---|---|---|---|
+//! | reply | one master, if another can do its job | 10 ms and two round trips, at most 1 s; more while commands queue up | `Master::reply_timeout` |
+//! | short | masters that the verdict does not need | 50 ms, or the longest reply timeout if that is more | `Masters::short_timeout` |
+//! | long | masters that the verdict needs | a tenth of the TTL, at most 1 s; at least the short timeout | `Masters::long_timeout` |
+//! | round | most rounds of a request, such as a read while it waits | the long timeout; if the request waits for a holder, no more than the rest of its wait; at least the short timeout | `WaitProgress::round_timeout` |
+//! | vote | the votes of an attempt | like the round timeout, but never beyond the validity | `attempt/timeouts.rs` |
+//! | overdue | a reply that a round or a queue's waiter needs, before its master counts as silent | 50 ms, or the reply timeout if that is more. Rounds still ask that master until it lags by `master_timeout`. | `Replies::report_overdue`, `Link::responds` |
+//! | queue master | that master's reply after the votes are counted | one reply timeout for a read lock and two in a tie, within the round timeout and half of the validity | `attempt/timeouts.rs` and its callers |
+//! | marker | a master that may have the only copy of a marker | 1 s, or `master_timeout`; at least the short timeout. From 1 s on, a trial gets a third of it. | `round/marker.rs`, `Liveness::is_catching_up` |
+//! | background | an extension or repair by the monitor | the long timeout, or a quarter of the remaining lease if that is more; it ends at least 5 ms before the lease | `background_timeout` in `lease/extend.rs` |
+//! | check | the monitor's question whether a key is still there | the short timeout, within a quarter of the remaining lease | `lease/monitor/check.rs` |
+//! | release grace | the other masters, once a release has its verdict | as long as the verdict took, and at least 5 ms; within the short timeout | `Release::confirm` |
+//! | report | the log or the recorder, where the program may be about to exit | 1 s | `REPORT_TIMEOUT` |
+//! | stuck thread | the log, and the writing of releases, at the end of a call without a lock | 100 ms each | `api/finish.rs` |
+//! | single try | the swaps of a `detach` together, the swap of a `resume`, the check before either, and each command of `list` or `unlock` | 2 s each; the check before a `resume` at most the rest of its wait | `SINGLE_TRY_TIMEOUT` |
+//! | behind | any command, before attempts are held back from its master | 1 s, or `master_timeout` if that is more | `Settings::behind_after` |
+//! | connect | each step of making a connection; once TCP has connected, the dial goes on without its callers for up to 30 s | `connect_timeout`, 1 s; five times that for a credentials provider | `Dial::step` |
 
 use std::time::Duration;
 

@@ -8,6 +8,15 @@
 //! ends, or another server takes over that master. A *repair* sets the key on a master without a
 //! standing grant. The *life* of a key is the TTL that is written to Redis.
 //!
+//! There is one record for each token. A master's row has its last grant, whether it may have the
+//! key, over which connections a `SET` may still be on its way, and whether a repair is due.
+//!
+//! | the record decides | carried out by |
+//! |---|---|
+//! | where an extension sets the key first, and what each reply counts for | `round/extend.rs`, `lease/extend.rs` |
+//! | when a repair is due, whether missing keys are a loss, and where stale keys may be removed | `lease/monitor/`, `lease/stale.rs` |
+//! | on which connections a release is retried, and what its owner learns | `round/release.rs` |
+//!
 //! `invariants.rs` states what is true of a record at all times, and asserts it in debug builds.
 //!
 //! # A master that was away

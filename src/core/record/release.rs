@@ -12,7 +12,8 @@
 //!    rule 1 applies.
 //!
 //! A connection retries a release until the master confirms it, or the `Redlock` is gone
-//! (`master/unconfirmed.rs`).
+//! (`master/unconfirmed.rs`). A late reply to the first copy saves the retry. If a connection breaks
+//! while the verdict needs its master, the round itself sends the release on the next connection.
 
 use super::{LockPhase, LockRecord, MastersView, Via};
 use crate::core::{MasterSet, Moment, Quorum, ReleaseVerdict, Ttl};
