@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-/// The pause between two rounds: a random fraction ("full jitter") of an upper bound that doubles
+/// The delay between two attempts: a random fraction ("full jitter") of an upper bound that doubles
 /// with each failed round, up to a cap.
 ///
 /// Randomness is what ends split votes: clients that retry in lockstep split
@@ -14,7 +14,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Pauses of up to `base` after the first failed round, and never more than
+    /// Delays of up to `base` after the first failed round, and never more than
     /// `cap`.
     ///
     /// # Errors
@@ -27,7 +27,7 @@ impl Backoff {
         Ok(Self { base, cap })
     }
 
-    /// The upper bound of the pause. `failures` counts the failed rounds before the last one.
+    /// The upper bound of the delay. `failures` counts the failed rounds before the last one.
     pub fn bound(self, failures: u32) -> Duration {
         (0..failures)
             .try_fold(self.base, |bound, _| {
@@ -36,7 +36,7 @@ impl Backoff {
             .unwrap_or(self.cap)
     }
 
-    /// The pause: the fraction `random / 2^64` of the [bound](Self::bound).
+    /// The delay: the fraction `random / 2^64` of the [bound](Self::bound).
     pub fn delay(self, failures: u32, random: u64) -> Duration {
         let bound = self.bound(failures);
         let seconds = u128::from(bound.as_secs()) * u128::from(random);

@@ -4,7 +4,7 @@
 //! decision. So the code can be tested exactly, and explored by a model checker. Most users never
 //! need this module. It is public so that models can run the same decisions as the library.
 //!
-//! Labels such as S13 refer to the numbered rules on the manual's page about safety.
+//! Labels such as S13 refer to the numbered rules of the manual's specification.
 //!
 //! | noun | what it is |
 //! |---|---|
@@ -19,7 +19,7 @@
 //! | [`AcquireRound`], [`ExtendRound`], [`ReleaseRound`] | the three operations of the algorithm |
 //! | [`FenceRound`] | the second part of a fenced acquisition |
 //! | [`helper_key`], [`is_helper_key`] | the reserved keys beside a lock, such as the fencing counter |
-//! | [`Backoff`] | the pause between two rounds |
+//! | [`Backoff`] | the random delay between two attempts |
 //! | [`lead`] | which master decides ties for a key and stores the key's queue |
 //! | [`Renewal`] | when an auto-extended lease is extended |
 //! | [`Quarantine`], [`Age`] | for how long a master that has just started can't vote |

@@ -5,7 +5,7 @@ use super::{Backoff, Moment, Terms};
 /// The shortest interval between successful extensions: at most nine a second.
 const MIN_EXTENSION_INTERVAL: Duration = Duration::from_millis(112);
 
-/// The shortest pause after an extension that was undecided.
+/// The shortest delay after an extension that was undecided.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The schedule of an auto-extended lease.
@@ -44,11 +44,11 @@ impl Renewal {
     }
 
     /// How long to wait after an undecided extension, when `left` remains of the lease. `random`
-    /// picks a pause from an eighth to a quarter of `left`, but never less than 10 ms. Returns
-    /// `None` if the pause would use up the lease.
+    /// picks a delay from an eighth to a quarter of `left`, but never less than 10 ms. Returns
+    /// `None` if the delay would use up the lease.
     ///
-    /// The pauses get shorter as the deadline comes nearer, so the lock survives a stall that ends
-    /// before the deadline. The minimum pause keeps repeated failures from becoming a tight loop.
+    /// The delays get shorter as the deadline comes nearer, so the lock survives a stall that ends
+    /// before the deadline. The minimum delay keeps repeated failures from becoming a tight loop.
     pub fn retry(left: Duration, random: u64) -> Option<Duration> {
         let eighth = left / 8;
         let jitter = match Backoff::new(eighth, eighth) {

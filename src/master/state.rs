@@ -33,10 +33,11 @@ pub struct MasterState {
     pub warnings: Vec<Arc<str>>,
     /// The topic of each warning that has one.
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,
-    /// How the master's servers are configured. `None` after any fault but a quarantine.
+    /// How the master's servers are configured, if the check has found the server usable. A server
+    /// in quarantine counts as usable.
     pub(crate) setup: Option<Setup>,
-    /// Replaces `setup` if the server has a fault, such as full memory, but shows its
-    /// configuration.
+    /// The same for a server that the check has found unusable, for example because its memory is
+    /// full. At most one of the two is set. Advice that holds in both cases reads `known_setup`.
     pub(crate) faulty_setup: Option<Setup>,
     pub(crate) mistake: Option<Mistake>,
 }

@@ -201,8 +201,8 @@ impl From<Duration> for Wait {
     }
 }
 
-/// The number of attempts that a request may make, and the backoff between attempts. Each pause is
-/// a random fraction of an upper bound. The bound doubles with each failed attempt, from
+/// The number of attempts that a request may make, and the backoff between attempts. Each backoff
+/// is a random fraction of an upper bound. The bound doubles with each failed attempt, from
 /// [`base`](Self::base) up to [`cap`](Self::cap).
 ///
 /// **With [`attempts`](Self::attempts) and a `base` or `cap`, the request keeps to that backoff**,
@@ -211,20 +211,25 @@ impl From<Duration> for Wait {
 /// ```
 /// use std::time::Duration;
 ///
-/// // Gives up after three attempts, with two pauses of 0 to 200 ms between them.
-/// let pause = Duration::from_millis(200);
-/// let retry = redquorum::Retry::default().attempts(3).base(pause).cap(pause);
+/// // Gives up after three attempts, with two backoffs of 0 to 200 ms between them.
+/// let bound = Duration::from_millis(200);
+/// let retry = redquorum::Retry::default().attempts(3).base(bound).cap(bound);
 /// ```
 ///
-/// Such a request still joins the lock's queue, and ends a pause early if no holder is in the way.
+/// Such a request still joins the lock's queue, and ends a backoff early if no holder is in the way.
 /// While the request is behind other requests, all attempts but the last are counted without being
 /// sent, so that the request does not overtake the others. The end of the
 /// [wait](crate::Request::wait) and the checks for [`max_outage`](crate::Request::max_outage) end a
-/// pause too. A pause goes on while quarantines alone rule out a quorum.
+/// backoff too. A backoff goes on while quarantines alone rule out a quorum.
 ///
-/// Any other request is woken by the release, and polls once a second; with `attempts` alone, each
-/// poll is an attempt. Such a request backs off only if there is no quorum, or if the masters
-/// [can't wake waiters](crate::guide::servers#permissions).
+/// Any other waiting request is woken by the release, and polls once a second; with `attempts`
+/// alone, each poll is an attempt. It backs off only when no wake-up can help: if there is no
+/// quorum, if the masters [can't wake waiters](crate::guide::servers#permissions), or if its
+/// attempts keep failing although the lock was reported free.
+///
+/// A request that does not wait for a holder, such as [`try_once`](crate::Request::try_once),
+/// repeats an attempt after a tie or a broken connection. These settings don't limit or space those
+/// repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Retry {
@@ -235,14 +240,14 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// Sets the upper bound of the first pause; the default is 5 ms.
+    /// Sets the upper bound of the first backoff; the default is 5 ms.
     pub fn base(mut self, base: Duration) -> Self {
         self.base = base;
         self.is_backoff_set = true;
         self
     }
 
-    /// Sets the upper bound of the longest pauses; the default is 250 ms.
+    /// Sets the upper bound of the longest backoffs; the default is 250 ms.
     pub fn cap(mut self, cap: Duration) -> Self {
         self.cap = cap;
         self.is_backoff_set = true;

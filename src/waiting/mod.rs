@@ -2,14 +2,18 @@
 //! [`retry_until_acquired`] is the retry loop for every kind of lock.
 //!
 //! Each failed attempt gets a [`Verdict`]: the lock is *busy*, the masters are *away*, or the attempt
-//! is *undecided*, as after a split vote that nobody has won. Within its limits, a request then does
-//! this:
+//! is *undecided*. It is undecided if nobody has won a split vote, or if a connection broke or was
+//! still being opened. Masters that time out and stay silent are away. Within its limits, a request
+//! then does this:
 //!
 //! | request | busy | away | undecided |
 //! |---|---|---|---|
-//! | one that waits | queues | backs off | treats a split vote as busy, and a timeout as away |
+//! | one that waits | queues | backs off | treats a split vote as busy, and a failed connection as away |
 //! | `fail_if_busy` | fails | releases all its locks, and backs off | tries again soon |
-//! | `try_once` | fails | fails | tries again soon |
+//! | `try_once`, or a zero wait | fails | fails | tries again soon |
+//!
+//! "Backs off" is Redlock's random delay, which `limits.rs` draws from the user's `Retry`. "Soon" is
+//! a delay that `undecided.rs` draws, whatever the `Retry` says.
 //!
 //! A refused request waits in two queues: the *local queue* of this process's tasks
 //! (`coordinator/local_queue.rs`), and the queue of processes on one master. The first task of the

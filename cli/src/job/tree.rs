@@ -9,13 +9,17 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid};
 
 pub struct ProcessTree {
-    /// The two groups that the job may use: the group that the program may start, whose id is the
-    /// program's pid, and the group in which the program was started.
+    /// The ids of the job's process groups: first the program's pid, then the group in which `run`
+    /// started the program. The first group exists only if the program has made itself the leader
+    /// of a new group, as `timeout` and `setsid` do.
     process_groups: [Pid; 2],
     /// The `run` process, which adopts the job's orphans. `None` without a usable `/proc`.
     supervisor: Option<Process>,
+    /// The supervisor's child that kills the job if the supervisor can't. It is no part of the job.
     watchdog: Pid,
-    /// The descendants that `refresh` last found. If the supervisor dies, only this list has them.
+    /// The job's processes, as `refresh` last found them. If the supervisor is killed, they get
+    /// another parent, and can no longer be found among its descendants. The watchdog then needs
+    /// this list to kill those that have left the groups.
     known: Vec<Process>,
 }
 

@@ -7,14 +7,14 @@ use std::time::Duration;
 use super::{LockRecord, MastersView};
 use crate::core::{Lease, MasterSet, Moment};
 
-/// The first pause between two repairs of one lock. It doubles while the same masters lack the key.
+/// The first delay between two repairs of one lock. It doubles while the same masters lack the key.
 pub const REPAIR_PAUSE: Duration = Duration::from_millis(10);
 
-/// The upper limit of the pause between two repairs: a quarter of the default TTL.
+/// The upper limit of the delay between two repairs: a quarter of the default TTL.
 const LONGEST_REPAIR_PAUSE: Duration = Duration::from_millis(2_500);
 
 /// With `max_pause`, a restarted master soon votes again, so putting the key back is urgent. The
-/// pause between repairs then doubles only this often, to 160 ms.
+/// delay between repairs then doubles only this often, to 160 ms.
 const MAX_DOUBLINGS_IF_URGENT: u32 = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

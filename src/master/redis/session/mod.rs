@@ -262,8 +262,10 @@ impl Session {
         }
     }
 
-    /// Requests a check of whether the master's address has moved to another server. An error
-    /// counts only if it may affect every lock, and does not end the connection anyway.
+    /// Requests a check of the master's address, if the error may mean that the server refuses all
+    /// locks. An operator may move the address away from such a server, and this connection would
+    /// stay with the old one. Errors about a single key need no check. Nor do errors that end the
+    /// connection, because the next dial follows the address anyway.
     fn request_address_check(&self, error: ServerError) {
         let is_general = match error {
             ServerError::Busy
@@ -272,8 +274,9 @@ impl Session {
             | ServerError::Misconf
             | ServerError::OutOfMemory
             | ServerError::Other => true,
-            // A new primary lacks replicas at first. So if the master can fail over,
-            // `link/upkeep.rs` decides what this error means.
+            // A newly promoted primary gives this error until its first replica has synced, which
+            // is no reason for a check. So for a master that can fail over, `watch_for_failover`
+            // in `link/upkeep.rs` requests the check instead, unless the primary is that new.
             ServerError::NoReplicas => self.status.overlaps.is_none(),
             _ => false,
         };

@@ -337,8 +337,8 @@ fn s16_deep_an_extension_and_counters_that_expire() {
     explore::<3>(setting).holds();
 }
 
-/// Found by this model: where a clock jumps past the lease, the second owner may be
-/// told so before the first, who then has the lesser token.
+/// Where a clock jumps past the lease, the second owner may learn that it has the lock before the
+/// first, who then has the lesser token.
 #[test]
 #[ignore = "deep"]
 fn s16_deep_two_owners_at_once_in_another_order() {
@@ -363,8 +363,7 @@ fn s16_deep_two_owners_at_once_have_two_tokens() {
     explore::<3>(setting).holds();
 }
 
-/// Found by this model: a master that grants late has counted more for it than the
-/// token.
+/// A master that grants late can have a counter above the token.
 #[test]
 #[ignore = "deep"]
 fn s16_deep_a_master_that_is_above_the_token_says_yes() {

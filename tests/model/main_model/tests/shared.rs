@@ -158,7 +158,6 @@ fn s10_deep_a_share_that_is_given_back_late() {
     explore_among::<3, 2>(setting).holds();
 }
 
-/// Found by this model.
 #[test]
 #[ignore = "deep"]
 fn s10_deep_a_share_that_is_given_back_late_is_shortened() {
