@@ -10,6 +10,7 @@ mod config_file;
 mod events;
 mod exit;
 mod held;
+mod help;
 mod job;
 mod locks;
 mod once;
@@ -83,7 +84,7 @@ enum Command {
     /// The program gets the lock's name in REDQUORUM_LOCK, the fencing token of an exclusive lock
     /// in REDQUORUM_FENCING_TOKEN, and the number of a permit in REDQUORUM_PERMIT. On masters that
     /// forbid INFO there is no fencing token.
-    #[command(verbatim_doc_comment, after_long_help = exit::HELP)]
+    #[command(verbatim_doc_comment, after_long_help = help::of_run())]
     Run(Run),
     /// Check the masters and their clients. Exits with 0 if a lock can be acquired, otherwise 69.
     ///
@@ -93,19 +94,22 @@ enum Command {
     ///
     /// The times that it gives are for the library's locks. `run` stops its job when a quarter of
     /// the TTL is left, so it tolerates that much less: 2.5 s by default.
-    #[command(after_long_help = exit::HELP)]
+    #[command(after_long_help = help::of_status())]
     Status(status::Status),
     /// Show who holds a lock or its permits, and the markers of its --once and --once-per runs.
+    #[command(after_long_help = help::WHO)]
     Who(locks::Who),
     /// List the locks that are held.
     ///
     /// Uses SCAN. Other keys, including the locks of other libraries, are not shown. The markers of
     /// --once and --once-per runs are counted by job.
+    #[command(after_long_help = help::LIST)]
     List(locks::List),
     /// Remove a lock's holders or its minimum hold, and wake the next waiter.
     ///
     /// Shows the holders and asks for confirmation. A holder may still be working, so stop it first
     /// if you can. The markers of a job's runs stay; --once removes one.
+    #[command(after_long_help = help::UNLOCK)]
     Unlock(locks::Unlock),
     /// Watch the locks in a live table, with the stuck ones first.
     ///
@@ -115,6 +119,7 @@ enum Command {
     ///
     /// A holder is shown by its `owner` setting, or else by a random id such as #3fa1c09b77e2. Of
     /// several holders, the oldest is shown.
+    #[command(after_long_help = help::TOP)]
     Top(top::Top),
     /// Print a shell completion script.
     Completions {

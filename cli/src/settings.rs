@@ -108,6 +108,7 @@ pub struct Settings {
     no_quarantine: bool,
     /// Comma-separated risks that `run` should not warn of, and `status --strict` should not fail
     /// on. Both print the name of each risk that they find. `status` still shows the warning.
+    /// `redquorum help status` explains the risks.
     #[arg(long, global = true, value_name = "RISKS", value_parser = AcceptedRisks::parse)]
     #[arg(env = "REDQUORUM_ACCEPT_RISK", help_heading = "Output")]
     accept_risk: Vec<AcceptedRisks>,

@@ -296,7 +296,7 @@ async fn a_big_database_is_scanned_a_fifth_of_the_time_and_its_markers_are_not_r
 }
 
 #[tokio::test]
-async fn the_manual_has_all_columns_and_json_fields() {
+async fn the_manual_has_all_columns_and_the_help_all_json_fields() {
     let manual = include_str!("../../../../docs/cli.md");
     let (host, fleet) = Host::with_masters(1).await;
     let _hung = hang(&fleet, b"a").await;
@@ -310,10 +310,9 @@ async fn the_manual_has_all_columns_and_json_fields() {
     );
 
     let sample = host.run("redquorum top -n 1 --json").await.json();
-    let fields = manual
-        .lines()
-        .find(|line| line.starts_with("| `top` |"))
-        .unwrap();
+    let help = host.run("redquorum help top").await.gave(0, "").out;
+    let (_, fields) = help.split_once("JSON fields:").unwrap();
+    let (fields, _) = fields.split_once("\n\n").unwrap();
     for object in [&sample, row(&sample, "a"), &row(&sample, "a")["holders"][0]] {
         for field in object.as_object().unwrap().keys() {
             assert!(fields.contains(&format!("`{field}`")), "{field}");

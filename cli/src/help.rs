@@ -1,0 +1,145 @@
+//! The sections of `--help` that follow a subcommand's options: the risks, the states of a lock,
+//! and the fields of `--json`.
+
+use crate::exit;
+
+pub fn of_run() -> String {
+    [RUN, exit::HELP].join("\n\n")
+}
+
+pub fn of_status() -> String {
+    [RISKS, STATUS, exit::HELP].join("\n\n")
+}
+
+const RUN: &str = r#"JSON:
+  With --json, an error is {"error": …} on stderr. Lines of {"notice": …} may come before it. Most
+  notices need --verbose. Without it, `run` prints only what it is waiting for if the wait has no
+  limit, that too few masters have recorded a job's success, and how many messages it has dropped.
+
+  An error can also have the field `reason`. It tells a script what happened, even if -E or
+  --done-exit-code has replaced the exit status:
+  already_ran  The job was not started, because its period or --once name already has a marker.
+  running      The job was not started, because another host is running it with --until-success
+               for the same period or name.
+  blocked      The job was not started for another cause, for example because an earlier run
+               still holds the lock.
+  time_limit   The job was stopped at its --time-limit."#;
+
+const RISKS: &str = "\
+Risks, by their names for --accept-risk:
+  `run` checks these:
+  calendar       The period of --once-per looks like a month or a year, as 30d does. Periods
+                 don't follow the calendar, so use --once instead.
+  persistence    The masters may lose a run's marker in a restart or crash, and the job would
+                 then run again.
+
+  Both `run` and `status` check these:
+  atomicity      A Redis-compatible server may not run scripts atomically, or may let a lock
+                 overwrite your data.
+  eviction       A master can evict locks and markers.
+  identity       Clients may miss a failover, for example because a master's INFO has no
+                 master_replid. If run_id is missing too, the job gets no fencing token. If you
+                 accept this risk, `run` also stops warning that one address leads to
+                 unrelated servers, which can give a lock two holders. `status --strict` still
+                 fails if it finds such servers behind one host name.
+
+  `status` checks these:
+  expiry         DEL is renamed on a master. That master may still record expiries as DEL in its
+                 append-only file, and then can't restart from the file.
+  failover       After a failover, the old primary can go on granting locks beside the new one.
+  insecure       A URL has #insecure, so the server's certificate is not verified.
+  key-prefix     Other clients are connected, but none has the command's key prefix, so the
+                 command's prefix may be wrong.
+  max-pause      max-pause is set, so a lock can get a second holder after a restart or failover.
+  no-quarantine  The quarantine is off, so any lock can get a second holder after a restart or
+                 failover.
+  permissions    A master's ACL forbids some kinds of lock, or the listing of locks. Accept this
+                 risk if you don't use those features. --strict then also passes if the ACL
+                 forbids `run`, so try that with `redquorum run check -- true`.
+  sentinels      `status` can't confirm that enough sentinels reach each other. A failover may
+                 therefore not happen, or the clients may miss it.";
+
+const STATUS: &str = "\
+JSON fields:
+  `quorum`           whether enough masters can grant locks
+  `needed`           the number of masters in a quorum
+  `tolerance`        how many more servers may fail
+  `survives`         whether locks would survive a `restart`, a `planned_failover`, a `crash` and
+                     `memory_pressure`; each is an object with an `answer` (yes, no or unknown)
+                     and a `detail`
+  `markers_survive`  the same for markers, without `planned_failover`
+  `runbook`          the headings of the runbook's procedures that fit your masters
+  `warnings`         the warnings
+  `unaccepted`       the warnings that make --strict fail; each has a `warning`, and a `risk`,
+                     which is the name for --accept-risk, or null if it can't be accepted
+  `masters`          each has `address`, `server`, `connected`, `votes`, `fault`, `warnings`,
+                     `age_seconds` and `latency_ms`; `votes` says whether the master can grant
+                     locks, and the rustdoc of `MasterState` explains the other fields
+  `clients`          groups of processes with the same settings and version; each group has
+                     `key_prefix`, `databases`, `settings`, `version`, `processes` (each with
+                     `owner` and `pid`), `masters` (how many it is configured with) and `seen_on`
+                     (on how many masters its connections were found)
+  `clients_faults`   the masters whose clients could not be listed
+  `unknown_connections`
+                     how many connections belong to other programs, or to releases up to 0.1.5";
+
+pub const WHO: &str = "\
+JSON fields:
+  `lock`, `key`, `state`, `fault`, `holders`, `markers`
+  Each holder has `owner`, `token`, `remaining_seconds`, `permit` and `state`.
+
+  The lock's `state` is free, held or unclear, and the exit status is 0 for all three. Only
+  unclear comes with a `fault`, which gives the cause.
+
+  `owner` is the label that the holder has given itself. `token` is the value of the lock's key,
+  not a fencing token. If the key may belong to another library, its value may be private, so the
+  command prints that value only in this field.
+
+  Each marker has the same fields as a lock of `list`. If the masters can't be scanned, `markers`
+  is null, and `markers_fault` says why. The JSON is printed only when the scan ends. The holders
+  are read after the scan, so that they are current.";
+
+pub const LIST: &str = "\
+JSON fields:
+  `key_prefix`, `locks`
+  Each lock has `lock`, `kind`, `waiters`, `holders` and `run`.
+
+  The `locks` include every marker. For a marker of --once NAME, `run` has that name. Otherwise
+  it is null.";
+
+pub const UNLOCK: &str = "\
+JSON fields:
+  `lock`, `key`, `holders`, `removed`, `markers`
+
+  `markers` and `markers_fault` are as for `who`. The lock is freed before the scan for markers,
+  but the JSON is printed only after it.";
+
+pub const TOP: &str = "\
+Columns:
+  age       The time since `top` first saw the current holder.
+  changes   The number of new holders that `top` has seen.
+  extended  A recent extension shows that the holder's process is alive.
+  left      If the extensions have stopped, the lock expires after this time.
+
+States:
+  stuck   The lock has had the same holder for --stuck-after, and other processes are waiting for
+          it. A semaphore is stuck only if each current holder has had its permit for that long.
+  long    The lock has had the same holder for --stuck-after, but no other process is queued for
+          it. Tasks in the holder's own process, or clients that poll, may still be waiting.
+  hot     At least three of the last ten samples showed a new holder.
+  held    The lock is in none of the other states, or its holder has finished and --min-hold
+          keeps it taken.
+  leader  The lock belongs to an elected leader, which holds it for ever on purpose.
+
+JSON fields:
+  `time`, `quorum`, `masters`, `fault`, `locks`
+  Each lock has `lock`, `kind`, `state`, `changes`, `waiters` and `holders`.
+  Each holder has `name`, `state`, `age_seconds`, `remaining_seconds` and `extended_seconds_ago`.
+
+  Each sample is one object, on a line of its own. Its `quorum` and `masters` are as for `status`.
+  If a scan fails, `fault` says why, and `locks` is null.
+
+Exit status:
+  `top` exits with 69 if its user lacks the permission +scan, or if your settings list the
+  nodes of a Redis Cluster as independent masters. With --count, it also exits with 69 if the
+  last scan has failed.";
