@@ -1,5 +1,6 @@
 //! Runs a hand-written `SET NX EX` lock, rslock and each port of `docs/migrating.md` through the
-//! same situations on real servers, and compares the outcomes with that page's table.
+//! same situations on real servers, and compares the outcomes with `outcomes.txt`. That page and
+//! the README show some of its rows.
 //!
 //! The exact times, and leases that last for a day, are checked on virtual time: in
 //! `tests/simulation/scenarios/one_server.rs` and `tests/memory/one_server/`.
@@ -71,7 +72,7 @@ async fn column(lock: Lock) -> Vec<(&'static str, String)> {
             held_in_restart,
         ),
         (
-            "the server restarts empty while the holder is paused or cut off",
+            "the server restarts empty while the holder is frozen or cut off",
             cut_off,
         ),
         (
@@ -104,16 +105,15 @@ async fn the_manuals_table_shows_what_each_lock_does() {
         let cells: Vec<&str> = columns.iter().map(|column| &*column[row].1).collect();
         table += &format!("| {name} | {} |\n", cells.join(" | "));
     }
-    let page = include_str!("../../../../docs/migrating.md");
-    assert!(
-        page.contains(&format!("\n\n{table}\n")),
-        "the page lacks:\n{table}"
-    );
+    assert_eq!(table, include_str!("outcomes.txt"));
 
-    // The README has some of these rows, with the first three locks.
-    let readme = include_str!("../../../../README.md");
-    let (_, excerpt) = readme.split_once("| situation |").unwrap();
-    for row in excerpt.lines().skip(2).take_while(|row| !row.is_empty()) {
-        assert!(table.lines().any(|line| line.starts_with(row)), "{row}");
+    // The page has some of these rows. So has the README, with the first three locks.
+    let page = include_str!("../../../../docs/migrating.md");
+    assert!(page.contains(HEAD));
+    for text in [page, include_str!("../../../../README.md")] {
+        let (_, excerpt) = text.split_once("| situation |").unwrap();
+        for row in excerpt.lines().skip(2).take_while(|row| !row.is_empty()) {
+            assert!(table.lines().any(|line| line.starts_with(row)), "{row}");
+        }
     }
 }
