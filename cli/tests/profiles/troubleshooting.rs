@@ -1,4 +1,5 @@
-//! docs/troubleshooting.md is the snapshot of the most common messages.
+//! docs/troubleshooting.md is the snapshot of the most common messages. Those that need no entry
+//! there are in `other_messages.txt`.
 
 use std::fmt::Display;
 use std::future::pending;
@@ -187,8 +188,12 @@ async fn the_manual_shows_the_messages_as_they_are() {
         of_the_command().await,
     ];
     let messages = groups.concat();
-    assert_eq!((messages.len(), shown.len()), (27, 27));
-    for (message, shown) in messages.iter().zip(shown) {
-        assert_eq!(normalised(message), shown);
-    }
+    assert_eq!(messages.len(), 27);
+    let others = Vec::from_iter(include_str!("other_messages.txt").lines().map(normalised));
+    let (left_out, listed): (Vec<String>, Vec<String>) = messages
+        .iter()
+        .map(|message| normalised(message))
+        .partition(|message| others.contains(message));
+    assert_eq!(listed, shown);
+    assert_eq!(left_out, others);
 }
