@@ -3,7 +3,6 @@
 
 const BASIC: &str = include_str!("../../examples/basic.rs");
 const CHECKOUT: &str = include_str!("../../examples/checkout/shop.rs");
-const ACTIX: &str = include_str!("../../examples/checkout/actix.rs");
 const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
@@ -28,7 +27,7 @@ fn assert_shows(page: &str, examples: &[&str]) {
 #[test]
 fn it_shows_the_code_of_the_examples() {
     assert_shows(include_str!("../../README.md"), &[BASIC]);
-    let recipes = [CHECKOUT, CHECKOUT, CHECKOUT, ACTIX, JOB, LEADER, LEADER];
+    let recipes = [CHECKOUT, JOB, LEADER];
     assert_shows(include_str!("../../docs/jobs.md"), &recipes);
     assert_shows(
         include_str!("../../docs/monitoring.md"),
