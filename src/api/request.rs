@@ -212,6 +212,17 @@ impl<K: Fenceable> Request<K> {
     ///
     /// On a sharded server that was added with [`masters`](crate::Builder::masters), a resource
     /// name with a `}` but no hash tag can't be fenced.
+    ///
+    /// # Clocks
+    ///
+    /// A master that may have lost its counter starts a new one at its clock time. Tokens then keep
+    /// increasing if the servers' clocks differ by less than this:
+    ///
+    /// | how the counter was lost | limit |
+    /// |---|---|
+    /// | masters restart empty, or with older data | the length of the quarantine, which [`max_pause`](crate::Builder::max_pause) can shorten; if the quarantine is off, the time a restart takes |
+    /// | a replica that lacks the latest writes is promoted | the time the promotion takes |
+    /// | a counter expires because its lock was not used | [`counter_life`](crate::Builder::counter_life) |
     pub fn fenced(self) -> Request<K::Fenced> {
         let kind = self.kind.fenced();
         self.with_kind(kind)
