@@ -164,6 +164,10 @@ impl Builder {
     /// - A server that is exempt because of `appendfsync always` is still quarantined at its first
     ///   start, or if it loses the key `{data}:since`, which records since when it has had its
     ///   data.
+    /// - The client reads the settings for that exemption when it connects, and sees only their
+    ///   current values. If they were unsafe before the restart, it wrongly skips the quarantine.
+    /// - With TLS behind a proxy, clients retry less often during an outage. They can take 7 s to
+    ///   reconnect after a restart, or 9 s after a long outage.
     /// - On a server with a [false uptime](crate::guide::servers#servers-with-a-false-uptime), the
     ///   first client waits for one quarantine, and `FLUSHDB` starts another. If the server shows
     ///   no id at all, every connection waits.
@@ -186,7 +190,7 @@ impl Builder {
     ///   to the new primary before it learnt of the demotion.
     /// - The old primary has restarted, accepts writes, or needed a full sync.
     /// - The old primary took over 6 s to follow the new primary, or the address took over 10 s
-    ///   more to lead to the new primary.
+    ///   more to lead to the new primary. A demotion by hand that comes 4 s late is often too late.
     /// - The server is older than Redis 6.2, or its `INFO` lacks the replication ids or
     ///   `server_time_usec`.
     pub fn restart_quarantine(mut self, on: bool) -> Self {

@@ -88,6 +88,10 @@ impl Builder {
     /// even while one shard fails over. Otherwise [`Redlock::masters`](crate::Redlock::masters)
     /// names the slots to move.
     ///
+    /// In `nodes`, list nodes of one cluster only, because the client uses the cluster of whichever
+    /// node answers first. With TLS behind NAT or port forwarding, set `cluster-announce-tls-port`
+    /// on each node, because clients connect to the ports that the nodes announce.
+    ///
     /// ```
     /// use redquorum::Redlock;
     ///
