@@ -14,7 +14,7 @@
 //! # Conditions of all rules
 //!
 //! The rules hold during faults, while a quorum *works* for the client: it votes, it answers within
-//! the time T, and its connections don't break. A pause of the client counts as a stall.
+//! the time T, and its connections don't break. A frozen client counts as a stall.
 //!
 //! T is `master_timeout` if that is set. Otherwise it is a tenth of the TTL, but at least 50 ms and
 //! at most 1 s, and no more than the request's `wait` unless that is zero.
@@ -33,6 +33,20 @@
 //! that poll with `try_once` can occupy a master with their failing attempts, so that a lock on a
 //! bare quorum can't move to that master. Clients that wait don't have this effect. Nobody repairs
 //! a ticket, or a minimum hold after its release.
+//!
+//! # The handshakes of P5
+//!
+//! One try to connect counts as one handshake, even if the client tries several logins, certificate
+//! names or protocol versions.
+//!
+//! A handshake is *wasted* if the server refuses it, or if the new connection turns out to be
+//! unnecessary, leads to the wrong server or soon breaks. The backoff after a wasted handshake
+//! starts at 20 ms, and grows with each further one up to a limit of between 5 and 10 s. If the
+//! server does not answer a handshake, the client waits 5 to 10 s before it starts another.
+//!
+//! A holder that needs the master to extend its lock ignores these waits. It tries to connect at
+//! intervals of a tenth of the TTL, or a fifth of the TTL while an earlier handshake is unanswered.
+//! The interval is never shorter than a second.
 //!
 //! # How the rules are checked
 //!
@@ -64,7 +78,7 @@ use crate::engine::world::World;
 
 pub(crate) const RULES: [&str; 4] = ["P1", "P2", "P3", "P4"];
 
-/// The longest pause before a client dials a master that it needs.
+/// The longest backoff before a client dials a master that it needs.
 const REDIAL: Duration = ms(100);
 
 /// The same for a master that it can do without.

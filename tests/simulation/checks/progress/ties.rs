@@ -19,6 +19,7 @@
 //! - If the request takes several rounds, or is in a tie with `master_timeout` set, the quorum must
 //!   work for 2 T.
 //! - For `once`, the quorum must also work while the request waits for the other masters (S25).
+//! - In all these conditions, "the TTL" is the TTL minus `min_validity`.
 //!
 //! In a third of the ties, the requests have `fail_if_busy` and a wait instead. Whatever the faults,
 //! these are never all told that the lock is busy (P4).
