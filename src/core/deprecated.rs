@@ -11,6 +11,7 @@ use super::{
 /// Which server is at one address, and since when, across all connections to the address.
 #[deprecated(note = "use `History`")]
 #[derive(Clone, Debug, Default)]
+#[doc(hidden)]
 pub struct Tenure(History);
 
 impl Tenure {
@@ -30,6 +31,7 @@ impl Tenure {
 /// A master's age, and whether it is exempt from the quarantine.
 #[deprecated(note = "pass an `Age` to `Quarantine::remaining`")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct Evidence {
     /// For how long the master has been up.
     pub age: Age,
@@ -103,6 +105,7 @@ impl ExtendRound {
 /// round trip.
 #[deprecated(note = "waiters queue instead; use `Backoff` to spread retries")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct Spread {
     level: u32,
 }

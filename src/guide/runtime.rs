@@ -16,9 +16,10 @@
 //!
 //! Further threads start on first use. The log, the feature `metrics` and the tasks of a
 //! credentials provider have one thread each. Another thread runs the timers of callers that have
-//! no runtime to rely on. DNS, files, credentials and TLS handshakes use temporary threads. Under a
-//! tight limit on threads, DNS, credentials and TLS wait up to half the [connect
-//! timeout](crate::Builder::connect_timeout) for a thread, and the read of a file up to 100 ms.
+//! no runtime to rely on. DNS, files, credentials and TLS handshakes use temporary threads, of which
+//! up to 16 can hang for one server or file. Under a tight limit on threads, DNS, credentials and
+//! TLS wait up to half the [connect timeout](crate::Builder::connect_timeout) for a thread, and the
+//! read of a file up to 100 ms.
 //! If the system still refuses a thread, a warning or an error names the limit. The library
 //! installs no signal handler, panic hook, logger or recorder, and sets no environment variable.
 //!

@@ -49,6 +49,7 @@ impl Request<Fenced> {
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 #[deprecated(note = "use `Once`")]
+#[doc(hidden)]
 pub struct OncePer<K = Plain>(Once<K>);
 
 /// The right to run a job in one period.
@@ -56,6 +57,7 @@ pub struct OncePer<K = Plain>(Once<K>);
 #[non_exhaustive]
 #[must_use = "the lock is released as soon as the run is dropped"]
 #[deprecated(note = "use `Once::run`: a closure that captures only some fields releases the lock")]
+#[doc(hidden)]
 pub struct Run<G = Guard> {
     /// The job's lock. Keep the guard until the job ends.
     pub guard: G,
