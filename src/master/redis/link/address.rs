@@ -8,6 +8,7 @@
 
 use std::future::{pending, ready};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::join;
@@ -20,7 +21,11 @@ use crate::master::redis::route::{Dial, Dialled, Priority};
 use crate::master::redis::session::Session;
 use crate::master::redis::wire::{faults, probe};
 use crate::runtime::log::{log, text};
+use crate::runtime::random;
 use crate::settings::timing::CONFIRM_INTERVAL;
+
+/// How often a connection looks for a requested check.
+const TICK: Duration = CONFIRM_INTERVAL.checked_div(2).unwrap();
 
 /// Dials whenever a check is requested, and returns once a dial has reached another server.
 pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled {
@@ -36,6 +41,8 @@ pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled 
     // When the last dial began that has found this server at the address.
     let mut checked = None;
     let mut last_dial = None;
+    // Clients that have connected together would otherwise dial in bursts, one at each tick.
+    sleep(TICK.mul_f64(random::fraction())).await;
     let mut trials = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -54,7 +61,7 @@ pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled 
                     "its address could not be checked"
                 ),
             },
-            () = sleep(CONFIRM_INTERVAL / 2) => {
+            () = sleep(TICK) => {
                 // A trial waits for another connection's dial, whose result then makes it needless.
                 checked = checked.max(link.master_info.last_at_address(&session.status));
                 // Refused writes repeat their requests, and a failed dial is repeated too. So only

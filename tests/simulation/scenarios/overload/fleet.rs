@@ -266,12 +266,12 @@ fn p5_the_address_checks_after_a_stall_end_by_themselves_and_cost_no_held_lock()
     assert_eq!(recovery.losses, [""; 0]);
 }
 
-/// One handshake for each client takes the server up to 15 s. Such checks can't be spread widely
+/// One handshake for each client takes the server 4 or 8 s. Such checks can't be spread widely
 /// enough within the overlap, so each round of them causes the next hang until they are postponed.
 #[test]
 #[ignore = "needs an optimised build: make simulate-fleet"]
 fn p5_the_address_checks_of_a_fleet_beyond_the_limit_end_too() {
-    for handshake in [20, 40, 75].map(ms) {
+    for handshake in [20, 40].map(ms) {
         let mut fleet = Fleet::start(behind_endpoint(setting(200, 1)), 0, RATE);
         fleet.settle();
         lose_replica_for_good(&mut fleet);

@@ -83,10 +83,14 @@ pub(super) struct Schedule {
     /// When a hang began that has ended during the present phase, and gets the next one.
     next_hang_began: Option<Instant>,
     last_hang_ended: Option<Instant>,
+    /// When a count last showed which replicas were live after a hang.
+    last_hang_counted: Instant,
     /// One for each hang in which the address may have moved.
     owed: Vec<OwedCheck>,
     /// A check that is due at once, as of this time.
     decided: Option<Instant>,
+    /// The last check finds any move of the address up to this time.
+    checked_as_of: Option<Instant>,
     /// When the last check was requested, if there has been no long hang since.
     last_check: Option<Instant>,
     /// How many checks in a row have run into a long hang.
@@ -114,8 +118,10 @@ impl Schedule {
             next_count: None,
             next_hang_began: None,
             last_hang_ended: None,
+            last_hang_counted: now,
             owed: Vec::new(),
             decided: None,
+            checked_as_of: None,
             last_check: None,
             hung_checks: 0,
             next_punctual_check: now,
@@ -156,7 +162,7 @@ impl Schedule {
             let has_hung = began <= check + CONFIRM_INTERVAL;
             self.hung_checks = if has_hung { self.hung_checks + 1 } else { 0 };
         }
-        let mut deadline = (began + ADDRESS_CHECK_AFTER_HANG_WITHIN).max(now + TIME_TO_COUNT);
+        let mut deadline = self.deadline_of_hang(began).max(now + TIME_TO_COUNT);
         if self.hung_checks >= HUNG_CHECKS_LIMIT {
             deadline += LONGEST_POSTPONEMENT;
         }
@@ -164,6 +170,13 @@ impl Schedule {
             as_of: now,
             deadline,
         });
+    }
+
+    /// A check during the hang has left only the later moves of the address to be found.
+    fn deadline_of_hang(&self, began: Instant) -> Instant {
+        self.checked_as_of
+            .map_or(began, |checked| checked.max(began))
+            + ADDRESS_CHECK_AFTER_HANG_WITHIN
     }
 
     /// Records the replicas of any `INFO`, which was `asked` for at that time.
@@ -203,11 +216,12 @@ impl Schedule {
                 self.enter(Phase::AwaitingSilence { began, until }, Some(until));
             }
             Phase::Resumed { began } | Phase::AwaitingSilence { began, .. } => {
+                self.last_hang_counted = now;
                 if has_lost_one {
                     self.decided = Some(now);
                 } else if found.live() < self.seen.listed && self.next_punctual_check <= now {
                     self.next_punctual_check = now + PUNCTUAL_CHECK_INTERVAL;
-                    let deadline = began + ADDRESS_CHECK_AFTER_HANG_WITHIN;
+                    let deadline = self.deadline_of_hang(began);
                     self.owed.push(OwedCheck {
                         as_of: now,
                         deadline,
@@ -245,6 +259,7 @@ impl Schedule {
             self.last_check = Some(now);
             let owed = self.owed.drain(..).map(|check| check.as_of);
             let as_of = owed.chain(self.decided.take()).max()?;
+            self.checked_as_of = Some(as_of);
             return Some(Step::Check { as_of });
         }
         self.next_count.take_if(|due| *due <= now)?;
@@ -253,10 +268,13 @@ impl Schedule {
 
     fn next_check(&self) -> Option<Instant> {
         let deadline = self.owed.iter().map(|check| check.deadline).min();
-        // Each further hang moves the check towards its deadline, away from a server that is busy.
-        let owed = deadline.zip(self.last_hang_ended).map(|(deadline, ended)| {
-            let earliest = deadline.min(ended + TIME_TO_COUNT);
-            earliest + self.part_of(deadline - earliest)
+        let owed = deadline.map(|deadline| match self.phase {
+            // The count may make the check needless, and the server may still be busy.
+            Phase::Resumed { .. } | Phase::AwaitingSilence { .. } => deadline,
+            Phase::Idle | Phase::Lost { .. } => {
+                let earliest = deadline.min(self.last_hang_counted);
+                earliest + self.part_of(deadline - earliest)
+            }
         });
         owed.into_iter().chain(self.decided).min()
     }
