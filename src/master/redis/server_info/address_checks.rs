@@ -10,7 +10,7 @@ use super::{Info, MasterInfo, ServerStatus};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::Inherited;
 use crate::runtime::random;
-use crate::settings::timing::REPLICA_SILENT_AFTER;
+use crate::settings::timing::{REDIAL_SILENT_AFTER, REPLICA_SILENT_AFTER};
 
 /// A server that has listed more replicas than this, one after another, lacks one of the first too.
 const MOST_REMEMBERED: usize = 256;
@@ -94,6 +94,13 @@ impl MasterInfo {
     /// Records that a dial which began at `dialled` has reached this server.
     pub(crate) fn record_at_address(&self, server: &ServerStatus, dialled: Instant) {
         *lock(&self.found_at_address) = server.generation.clone().zip(Some(dialled));
+        if dialled.elapsed() < REDIAL_SILENT_AFTER {
+            *lock(&self.last_prompt_check) = Some(dialled);
+        }
+    }
+
+    pub(crate) fn last_prompt_check(&self) -> Option<Instant> {
+        *lock(&self.last_prompt_check)
     }
 
     /// When the last check by any connection began, if it has reached this server.

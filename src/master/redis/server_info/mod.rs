@@ -45,6 +45,8 @@ pub(crate) struct MasterInfo {
     pub(crate) address_checks: AddressChecks,
     /// The generation that the last check found at the address, and when that check began.
     found_at_address: Inherited<Option<(Arc<str>, Instant)>>,
+    /// When the last check began that has found the same server without any delay.
+    last_prompt_check: Inherited<Option<Instant>>,
     address_check_jitter: PerProcess<Mutex<Option<f64>>>,
     master_index: usize,
     route: Route,
@@ -91,6 +93,7 @@ impl MasterInfo {
             log: MasterLog::new(route.address().clone(), &eligibility),
             address_checks: AddressChecks::default(),
             found_at_address: Inherited::default(),
+            last_prompt_check: Inherited::default(),
             address_check_jitter: PerProcess::new(),
             eligibility,
             master_index,

@@ -187,6 +187,45 @@ fn s13_a_primary_that_keeps_hanging_beside_a_lost_replica_is_left_within_the_ove
 }
 
 #[test]
+fn s13_a_primary_that_hangs_just_after_each_check_is_left_within_the_overlap() {
+    for hangs in 3..=6 {
+        let mut sim = group(Route::Endpoint);
+        sim.start(0, async |_| ());
+        sim.run_until(0);
+        sim.world.masters[0].set_replicas(1);
+        let mut time = 0;
+        for hang in 1..=hangs {
+            dials(&sim);
+            while dials(&sim) == 0 {
+                assert!(time < hang * 20_000, "there is no check");
+                time += 100;
+                sim.run_until(time);
+            }
+            stall(&mut sim, time + 300, time + 2_800);
+            if hang == hangs {
+                move_address(&sim);
+            }
+            time += 3_000;
+            sim.run_until(time);
+        }
+        assert!(have_all_left(&mut sim, time - 2_000), "{hangs}");
+    }
+}
+
+#[test]
+fn s13_a_lost_replica_is_remembered_through_a_restart() {
+    let mut sim = group(Route::Endpoint);
+    sim.start(0, keep_requesting);
+    sim.run_until(1_000);
+    sim.world.restart(0..1);
+    sim.world.masters[0].set_replicas(0);
+    stall(&mut sim, 20_000, 26_500);
+    move_address(&sim);
+    stall(&mut sim, 26_500, 27_000);
+    assert!(have_all_left(&mut sim, 26_500));
+}
+
+#[test]
 fn s13_a_replica_that_was_replaced_before_a_freeze_still_counts() {
     let mut sim = with_three_clients(1);
     sim.run_until(0);

@@ -28,15 +28,19 @@ impl ReplicaWatch {
     pub(super) fn new(link: &Link, session: &Session, dial: &Dial, previous: Option<Self>) -> Self {
         let (now, term) = (Instant::now(), session.server_term());
         let (_, found) = &*session.status.replicas.borrow();
-        let same_server = previous.as_ref().filter(|before| before.term.is_same(term));
-        let seen = same_server.map(|before| before.schedule.seen().clone());
+        // A primary that has just taken over has fewer replicas too, but must be spared more dials.
+        // One that has only restarted can still be replaced by the replicas that it had before.
+        let is_another = previous
+            .as_ref()
+            .is_some_and(|before| !before.term.is_same(term));
+        let has_taken_over = term.is_in_overlap(link.master_info.eligibility.clock.now())
+            || term.is_continued() && is_another;
+        let before = previous.as_ref().map(|before| before.schedule.seen());
+        let seen = before.filter(|_| !(is_another && has_taken_over)).cloned();
         let jitter = link.master_info.address_check_jitter();
         let mut schedule = Schedule::new(now, jitter, found, seen.unwrap_or_default());
-        // A primary that has just taken over has fewer replicas too, but must be spared more dials.
-        let has_taken_over = term.is_in_overlap(link.master_info.eligibility.clock.now())
-            || term.is_continued() && previous.is_some() && same_server.is_none();
-        if now - dial.began >= link.timeouts.connect && !has_taken_over {
-            let before = previous.as_ref().map(|before| before.schedule.seen());
+        let is_late = now - dial.began >= link.timeouts.connect;
+        if is_late && !has_taken_over && session.status.overlaps.is_some() {
             schedule.record_late_handshake(now, before);
         }
         // The address may have moved while the server kept the handshake waiting.
@@ -51,19 +55,25 @@ impl ReplicaWatch {
     }
 
     pub(super) async fn run(&mut self, link: &Link, session: &Session) -> ! {
-        if link.discovery.is_some() || session.status.overlaps.is_none() {
+        let can_fail_over = session.status.overlaps.is_some() || self.schedule.seen().listed > 0;
+        if link.discovery.is_some() || !can_fail_over {
             pending::<()>().await;
         }
         // A check may become due while the server hangs, so the schedule never waits for a count.
         let count_is_due = Notify::new();
         tokio::select! {
             biased;
-            never = self.follow_schedule(session, &count_is_due) => never,
+            never = self.follow_schedule(link, session, &count_is_due) => never,
             never = count_when_due(link, session, &count_is_due) => never,
         }
     }
 
-    async fn follow_schedule(&mut self, session: &Session, count_is_due: &Notify) -> ! {
+    async fn follow_schedule(
+        &mut self,
+        link: &Link,
+        session: &Session,
+        count_is_due: &Notify,
+    ) -> ! {
         let (status, schedule) = (&session.status, &mut self.schedule);
         let mut hangs = status.last_hang.subscribe();
         let mut counts = status.replicas.subscribe();
@@ -71,6 +81,9 @@ impl ReplicaWatch {
             tokio::select! {
                 biased;
                 Ok(()) = hangs.changed() => if let Some(began) = *hangs.borrow_and_update() {
+                    if let Some(dialled) = link.master_info.last_prompt_check() {
+                        schedule.record_prompt_check(dialled);
+                    }
                     schedule.record_hang(Instant::now(), began);
                 },
                 Ok(()) = counts.changed() => {

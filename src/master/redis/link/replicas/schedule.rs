@@ -140,6 +140,13 @@ impl Schedule {
         }
     }
 
+    /// Records that a dial which began at `dialled` was answered promptly, so has met no hang.
+    pub(super) fn record_prompt_check(&mut self, dialled: Instant) {
+        if self.checked_as_of.is_some_and(|as_of| as_of <= dialled) {
+            (self.last_check, self.hung_checks) = (None, 0);
+        }
+    }
+
     /// Records that the server answers again, after a delay that `began` no earlier than this.
     pub(super) fn record_hang(&mut self, now: Instant, began: Instant) {
         // Several commands may report the same hang.
@@ -174,9 +181,8 @@ impl Schedule {
 
     /// A check during the hang has left only the later moves of the address to be found.
     fn deadline_of_hang(&self, began: Instant) -> Instant {
-        self.checked_as_of
-            .map_or(began, |checked| checked.max(began))
-            + ADDRESS_CHECK_AFTER_HANG_WITHIN
+        let unchecked_from = began.max(self.checked_as_of.unwrap_or(began));
+        unchecked_from + ADDRESS_CHECK_AFTER_HANG_WITHIN
     }
 
     /// Records the replicas of any `INFO`, which was `asked` for at that time.

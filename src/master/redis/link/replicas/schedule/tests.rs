@@ -429,6 +429,15 @@ fn p5_checks_that_keep_running_into_hangs_are_postponed_but_for_one_in_30_s() {
 }
 
 #[test]
+fn s13_a_check_that_was_answered_just_before_a_hang_postpones_nothing() {
+    let mut world = after(1, 1.0, &[Event::IsDropped(0), Event::Wait(secs(60))]);
+    for _ in 0..6 {
+        world.schedule.record_prompt_check(world.last_dial);
+        assert_eq!(waits_while_checks_cause_hangs(&mut world, 1), [9]);
+    }
+}
+
+#[test]
 fn s13_a_check_is_never_postponed_if_another_replica_is_lost() {
     for event in [
         Event::FallsSilent(1),
