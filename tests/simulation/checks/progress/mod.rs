@@ -310,8 +310,8 @@ impl View<'_> {
         (!span.fails(exempt) && slowest <= self.timeout()).then_some(span)
     }
 
-    /// Whether the client may still be waiting for a dead connection, because a stall had delayed
-    /// its last replies. It then waits for almost five times as long as those took.
+    /// Whether the client may still be waiting for a dead connection, because a stall or a slow path
+    /// had delayed its last replies. It then waits for almost five times as long as those took.
     fn awaits_slow_dead_connection(self, master: &Master, time: Duration) -> bool {
         let network = self.world.network();
         let history = network.history(self.client, self.set, master.index);
@@ -324,6 +324,8 @@ impl View<'_> {
                 waits_until = Duration::ZERO;
             } else if is_stalled {
                 waits_until = waits_until.max(end + 5 * stall.min(BEHIND));
+            } else if waits_until.is_zero() {
+                waits_until = start + 5 * status.round_trip.min(BEHIND);
             }
         }
         time + SILENCE < waits_until
