@@ -114,7 +114,12 @@ impl ClientName {
     const CHANNEL_PREFIX: &str = "redquorum:";
 
     /// The pub/sub channel on which scripts notify this client. It is also the client's entry in
-    /// queues.
+    /// queues. The channel carries these messages:
+    ///
+    /// - `free:<key>` tells a waiter to try again to acquire the lock with that key.
+    /// - `wanted:<key>` tells the holder that others are waiting, so that it wakes the first waiter
+    ///   when it releases the lock.
+    /// - An empty message tests whether a waiter is still subscribed.
     pub(crate) fn channel(self) -> String {
         format!("{}{self}", Self::CHANNEL_PREFIX)
     }

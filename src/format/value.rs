@@ -1,4 +1,8 @@
 //! Distinguishes lock values from an application's other data.
+//!
+//! A key can briefly hold `<uuid>-ticket` with a UUID that belongs to no ticket. This value is a
+//! placeholder with two uses. `detach` writes it just before the real ticket. And a client that
+//! removes a committed marker first overwrites the marker with it.
 
 use std::time::Duration;
 

@@ -46,6 +46,11 @@ impl Redlock {
     /// request [waits](Request::wait) for a quorum of masters, and for other requests with the same
     /// ticket to finish.
     ///
+    /// `detach` stores a copy of the ticket on each master, except one whose connection is being
+    /// replaced. If a copy is missing, the ticket may have been used already. `resume` then counts
+    /// the copies that are missing or whose master has since restarted or failed over, and fails if
+    /// the count reaches a quorum.
+    ///
     /// A ticket can be resumed only while a quorum of masters stores it. After a crash, a ticket
     /// that nobody will resume may remain on some masters and block the lock. [`list`](Self::list)
     /// shows such keys, and [`unlock`](Self::unlock) removes them.

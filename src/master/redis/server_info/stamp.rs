@@ -1,5 +1,24 @@
 //! A *stamp* is a key that records since when a server has had its data. The quarantine is computed
 //! from the stamp if the uptime does not show that time, for example after a promotion (S13).
+//!
+//! A stamp's key is `<prefix>{<name>}:since`, and its value is in Unix microseconds. Released
+//! clients read and write these names, so they can't change:
+//!
+//! | name | content |
+//! |---|---|
+//! | `<server>` | The time since which the server has kept its data without loss. The key is kept for a year. |
+//! | `corrected-<server>` | A second timestamp, written if the first lies in the future because the server's clock was set back. Clients use the earlier of the two times. |
+//! | `switchover-<replication id>` | Written once a client has proved that a switchover lost no data. The value is the time since which this primary and its predecessors have kept the data. |
+//! | `writable-<id>` | Written by a client with `max_pause` when it finds that the server accepts writes. When the time `max_pause` has passed since then, the client cuts the quarantine short. |
+//! | `voting-<id>` | Written by a client with `max_pause` to record that it has ended this server's quarantine early. |
+//!
+//! `<id>` is the server's `run_id`, or its replication id (`master_replid`) if the server is a
+//! promoted replica. `<server>` is:
+//!
+//! - Normally, the server's `master_replid`, or its `run_id` if it reports no `master_replid`.
+//! - `<run_id>-<master_replid>` if the server reports a false uptime.
+//! - The word `data` if the server saves every write to disk, so that its restarts need no
+//!   quarantine.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! A *switchover* is a change of primary that loses no write. This module passes the evidence for a
 //! switchover to the core, and stores the proof in a stamp on the new primary (S27).
+//!
+//! A client stores its proof on the new primary for other clients. They ignore the proof if they
+//! knew a different old primary, or have seen either server's clock jump.
 
 use std::time::Duration;
 
