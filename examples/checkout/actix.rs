@@ -1,7 +1,18 @@
-//! The checkout under actix-web. The locking is in `shop.rs`. Start the server and the provider as
-//! `main.rs` says, and then run:
+//! The checkout under actix-web. The locking is in `shop.rs`. Copy this file to `src/main.rs` of a
+//! new package, put `shop.rs` beside it, and add these dependencies beside redquorum:
 //!
-//!     cargo run --manifest-path tests/hosts/checkout/Cargo.toml --bin checkout-actix
+//! ```toml
+//! actix-web = "4"
+//! anyhow = "1"
+//! redis = { version = "1", features = ["connection-manager", "tokio-comp"] }
+//! thiserror = "2"
+//! tokio = { version = "1", features = ["full"] }
+//! tracing-subscriber = "0.3"
+//! ureq = "3"
+//! ```
+//!
+//! Start the server and the provider, and set the variables, as this directory's `main.rs` says.
+//! Then start your package with `cargo run`.
 
 mod shop;
 

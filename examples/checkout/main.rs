@@ -12,6 +12,9 @@
 //!     curl --retry 5 -X POST 127.0.0.1:8080/orders/42
 //!
 //! `redis-cli -p 7001 shutdown` stops the server. In production, let the store be your database.
+//!
+//! A copy of this program needs the dependencies that `actix.rs` lists, with axum 0.8 in place of
+//! actix-web.
 
 mod shop;
 

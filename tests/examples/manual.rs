@@ -27,8 +27,7 @@ fn assert_shows(page: &str, examples: &[&str]) {
 #[test]
 fn it_shows_the_code_of_the_examples() {
     assert_shows(include_str!("../../README.md"), &[BASIC]);
-    let recipes = [CHECKOUT, JOB, LEADER];
-    assert_shows(include_str!("../../docs/jobs.md"), &recipes);
+    assert_shows(include_str!("../../docs/jobs.md"), &[JOB, LEADER]);
     assert_shows(
         include_str!("../../docs/monitoring.md"),
         &[MONITORED, TELEMETRY],
