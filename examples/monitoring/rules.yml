@@ -81,7 +81,9 @@ groups:
             check that the service enables redquorum's feature `metrics`, and that its exporter
             uses `metrics` 0.24 or 0.25.
 
-  # These rules compare the settings that all clients of a lock must share.
+  # These rules compare the settings that all clients of a lock must share. To avoid false alarms,
+  # spell the masters' addresses the same way in all instances of a job, and create `Redlock`s that
+  # share a key prefix in the same order.
   - name: redquorum-settings
     rules:
       # A scope is one `Redlock` of one service. If a job has several services or environments, add

@@ -1,11 +1,22 @@
 //! A service that Prometheus can watch. It has a leader, and a worker that locks `stock` again and
 //! again. `docs/monitoring.md` explains the other files of this directory.
 //!
+//! Copy this file to `src/main.rs` of a new package. Enable redquorum's feature `metrics`, and add
+//! these dependencies:
+//!
+//! ```toml
+//! metrics-exporter-prometheus = { version = "0.19", default-features = false, features = ["http-listener"] }
+//! tokio = { version = "1", features = ["full"] }
+//! tracing-subscriber = "0.3"
+//! ```
+//!
+//! Copy `prometheus.yml` and `rules.yml` into the package's directory, and run this there:
+//!
 //!     redis-server --port 7001 --save "" &
-//!     prometheus --config.file examples/monitoring/prometheus.yml \
+//!     prometheus --config.file prometheus.yml \
 //!         --web.listen-address 127.0.0.1:9090 --storage.tsdb.path "$(mktemp -d)" &
 //!     export REDQUORUM_MASTERS=redis://127.0.0.1:7001 OWNER=$(hostname)
-//!     cargo run --manifest-path tests/hosts/metrics/Cargo.toml --bin monitored
+//!     cargo run
 //!
 //! With `WORK_SECONDS=600` the worker hangs, and 127.0.0.1:9090/alerts shows that after a minute.
 //! `WAIT_SECONDS` is how long it waits for its lock, and `METRICS_ADDRESS` where it is scraped.

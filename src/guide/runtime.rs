@@ -43,6 +43,10 @@
 //! A warning about a section's lock, such as its loss, is inside the span in which the section runs.
 //! A guard keeps no span open, so a warning about its lock only names the lock.
 //!
+//! With `DEBUG` enabled, your own span around a request can close a moment late. With version 0.46
+//! of the Sentry crates, your spans lose their parents, so use 0.49 or filter Sentry's layer at
+//! `INFO`.
+//!
 //! A queued line keeps its caller's span open, and a program that exits should not lose its last
 //! warnings. So some calls wait for the queue, after their work on the masters:
 //!

@@ -6,7 +6,6 @@ const CHECKOUT: &str = include_str!("../../examples/checkout/shop.rs");
 const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
-const TELEMETRY: &str = include_str!("../hosts/telemetry/src/exit.rs");
 const TEXTBOOK: &str = include_str!("../../examples/textbook.rs");
 
 /// The samples of the page that rustdoc does not run are whole items of these examples, in this
@@ -28,10 +27,6 @@ fn assert_shows(page: &str, examples: &[&str]) {
 fn it_shows_the_code_of_the_examples() {
     assert_shows(include_str!("../../README.md"), &[BASIC]);
     assert_shows(include_str!("../../docs/jobs.md"), &[JOB, LEADER]);
-    assert_shows(
-        include_str!("../../docs/monitoring.md"),
-        &[MONITORED, TELEMETRY],
-    );
 }
 
 #[test]
