@@ -211,7 +211,8 @@ impl<K: Kind> Request<K> {
     ///
     /// # Panics
     ///
-    /// If the section panics. The lock is released then.
+    /// If the section panics: unlike `tokio::spawn`, the call passes the panic on to its caller. The
+    /// lock is released then.
     ///
     /// # Cancel safety
     ///

@@ -5,6 +5,9 @@ use std::time::Duration;
 const OLD_TTL: Duration = Duration::from_secs(15 * 60);
 
 /// Use this in place of `Redlock::builder()`.
+///
+/// Until the server has run for one TTL, the first client to connect waits through the whole
+/// `max_pause`. So does the next client to start after a `FLUSHDB`.
 pub fn builder() -> Builder {
     let max_pause = Duration::from_secs(10);
     Redlock::builder().ttl(OLD_TTL).max_pause(max_pause)

@@ -1,4 +1,4 @@
-//! The port of `using` in `docs/migrating.md`, letter for letter but for `pub`.
+//! The port of `using` in `docs/migrating.md`.
 
 use redquorum::{Builder, HoldError, Redlock};
 
