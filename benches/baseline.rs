@@ -1,5 +1,9 @@
 //! The baseline: the same commands by the redis crate alone, in the plainest way that
 //! keeps the order of the algorithm.
+//!
+//! It has one multiplexed connection to each master. It waits for a quorum to grant its `SET`, and
+//! for all masters to confirm its release. It runs with and without TCP's `nodelay`, and each figure
+//! uses the setting with the better median.
 
 use std::time::Duration;
 
