@@ -1,4 +1,8 @@
 //! What turns give, and what they come to.
+//!
+//! A bar is missed if at most n/2 − √n of n turns reach it. A figure that is really at its bar then
+//! misses in about 3 % of runs. A row that falls short gets at least five turns. One turn is enough
+//! for a miss if it ends in an error, or exceeds a bar of zero, as for lost locks.
 
 use std::fmt;
 

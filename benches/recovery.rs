@@ -3,6 +3,8 @@
 //! make 300 requests a second, whatever the replies, and each tenth client also holds a lock.
 //!
 //! `make bench-recovery`. One row, once: `make bench-recovery ARGS="reset --turns 1"`
+//!
+//! Recovery counts as complete when the last failed or slow (over 250 ms) request has ended.
 
 use std::future::pending;
 use std::process::ExitCode;

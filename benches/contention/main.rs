@@ -6,6 +6,9 @@
 //! | `contender.rs`, `timeline.rs` | one of these processes; who had the lock when |
 //! | `waiting.rs` | idle waiters, a hand-over and a dead holder |
 //! | `kinds.rs` | permits, several resources, a mixed fleet |
+//!
+//! It leaves out distributed-lock-redis, which leaves keys behind that block everybody until they
+//! expire.
 
 mod contender;
 mod contest;
