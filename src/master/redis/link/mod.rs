@@ -3,6 +3,28 @@
 //! task in `supervisor.rs` opens connections (`dialling.rs`, `handshake.rs`) and watches them
 //! (`upkeep.rs`, `silence.rs`, `address.rs`). The state machine in `liveness.rs` decides when to
 //! *dial*, which means to open a connection. A *trial* is a dial made beside an open connection.
+//!
+//! # A slow server
+//!
+//! A server that is late must get less work, and never more (P5):
+//!
+//! | rule | decided in |
+//! |---|---|
+//! | Dial late: a connection gets a trial only after half a second of silence, or 2.5 s if no round needs it. | `liveness.rs` |
+//! | Make before break: a trial replaces the old connection only if that stays silent. A refused trial changes nothing. | the same |
+//! | Never abandon a handshake that the server may be working on. | `route/dial.rs` |
+//! | All dials of a `Redlock` to one server share a budget, which backs off after each wasted handshake. Trials of a new login back off separately. | `route/budget.rs` |
+//! | Hold attempts back by the age of the oldest unanswered command. | `src/waiting/admission.rs` for requests that can wait; `Liveness::admit` for the others |
+//!
+//! One connection is closed without a replacement: behind Sentinel or in a cluster, that to a
+//! primary which has not been confirmed for 6 s (S23).
+//!
+//! If a fixed address moves and nobody demotes the old primary, the only sign there is a replica
+//! that has stopped acknowledging. So a `Redlock` then dials the address once more.
+//! `replicas/schedule.rs` decides when. Like `Liveness` and `Budget`, it does no I/O.
+//!
+//! No client dials to find the cause of a fault. Only `redquorum status` dials each address of a
+//! host name, to compare the servers there (`query/host_name.rs`).
 
 mod address;
 pub(super) mod backlog;
