@@ -163,7 +163,7 @@ impl Arguments {
             Command::Status(flags) => block_on(async {
                 let config = settings.config(output)?;
                 let accepted = settings.accepted_risks();
-                status::show(flags, &client(&config)?, &config, &accepted, output).await
+                status::show(flags, &client(&config)?, &accepted, output).await
             }),
             Command::Who(who) => {
                 block_on(async { who.run(&self.client()?, settings, output).await })

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use clap::Args;
 use redquorum::clients::{ClientGroup, Clients};
 use redquorum::events::Warning;
-use redquorum::{Config, Forecast, Incident, MarkerIncident, MasterState, Redlock};
+use redquorum::{Forecast, Incident, MarkerIncident, MasterState, Redlock};
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, UNACCEPTED, UNAVAILABLE};
@@ -14,7 +14,7 @@ use crate::output::Output;
 use crate::risk::{AcceptedRisks, Risk};
 
 const NO_QUARANTINE: &str = "the quarantine is off, so a restart can give a lock two holders: \
-    remove --no-quarantine and `restart-quarantine = false`";
+    remove --no-quarantine, `restart-quarantine = false` and a URL's `restart_quarantine=false`";
 
 #[derive(Args)]
 pub struct Status {
@@ -35,12 +35,12 @@ struct Unaccepted {
 }
 
 impl Unaccepted {
-    fn among(warnings: &[Warning], config: &Config, accepted: &AcceptedRisks) -> Vec<Self> {
+    fn among(warnings: &[Warning], redlock: &Redlock, accepted: &AcceptedRisks) -> Vec<Self> {
         let mut all = Vec::from_iter(warnings.iter().map(|warning| Self {
             risk: warning.topic.and_then(Risk::of),
             text: warning.text.clone(),
         }));
-        if config.restart_quarantine == Some(false) {
+        if !redlock.has_restart_quarantine() {
             all.push(Self {
                 risk: Some(Risk::NoQuarantine),
                 text: NO_QUARANTINE.to_owned(),
@@ -65,7 +65,6 @@ impl Unaccepted {
 pub async fn show(
     flags: &Status,
     redlock: &Redlock,
-    config: &Config,
     accepted: &AcceptedRisks,
     output: Output,
 ) -> Result<u8, Exit> {
@@ -81,7 +80,7 @@ pub async fn show(
         clients.warnings_with_topics.clone(),
     ]
     .concat();
-    let unaccepted = Unaccepted::among(&warnings, config, accepted);
+    let unaccepted = Unaccepted::among(&warnings, redlock, accepted);
     let json = json!({
         "clients": clients.groups.iter().map(group_json).collect::<Value>(),
         "clients_faults": faults,

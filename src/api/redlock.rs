@@ -292,6 +292,12 @@ impl Redlock {
         MasterStates::new(states, settings.quorum.needed(), forecast_settings)
     }
 
+    /// Whether the quarantine is on, for the `redquorum` command. A URL can turn it off.
+    #[doc(hidden)]
+    pub fn has_restart_quarantine(&self) -> bool {
+        self.coordinator.settings.restart_quarantine
+    }
+
     /// Lists the clients that are connected to the masters, for the `redquorum` command; see
     /// [`clients`](crate::health::clients).
     #[doc(hidden)]

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use crate::api::builder::ConfigError;
 use crate::master::{Eligibility, Network, Opener, Route};
 use crate::runtime::clock::Clock;
+use crate::runtime::flush;
+use crate::runtime::log::{self, log};
 use crate::settings::shared::ConfiguredMaster;
 
 /// A master as the builder stores it, before any connection is opened.
@@ -37,6 +39,14 @@ impl MasterSource {
                 addresses: route.configured_addresses(),
                 is_voter_slot: route.slot().is_some(),
             }),
+            #[cfg(feature = "testing")]
+            MasterSource::Memory(_) => None,
+        }
+    }
+
+    fn route(&self) -> Option<&Route> {
+        match self {
+            MasterSource::Redis(route) => Some(route),
             #[cfg(feature = "testing")]
             MasterSource::Memory(_) => None,
         }
@@ -102,6 +112,30 @@ pub(super) fn clock_for(sources: &[MasterSource]) -> Result<Clock, ConfigError> 
 #[cfg(not(feature = "testing"))]
 pub(super) fn clock_for(_sources: &[MasterSource]) -> Result<Clock, ConfigError> {
     Ok(Clock::System)
+}
+
+/// Decides whether the quarantine is on, from the builder's option and the URLs. An explicit `true`
+/// in either wins.
+pub(super) fn restart_quarantine(
+    chosen: Option<bool>,
+    sources: &[MasterSource],
+) -> Result<bool, ConfigError> {
+    let routes = || sources.iter().filter_map(MasterSource::route);
+    Route::check_quarantines_agree(routes())?;
+    let in_urls = routes().find_map(|route| route.restart_quarantine);
+    let is_on = chosen.max(in_urls).unwrap_or(true);
+    if in_urls == Some(false) {
+        let warning = if is_on {
+            "ignoring restart_quarantine=false in the URL, because the configuration turns the quarantine on"
+        } else {
+            "the URL turns the quarantine off, so a restart can give a lock two holders; outside of tests, remove restart_quarantine=false"
+        };
+        // The command-line tool's log filter selects this warning by its target.
+        log!(WARN, target: "redquorum::master::redis::url", "{}", warning);
+        // The program may fork next, and the log's thread must not hold a mutex of the subscriber then.
+        flush::block_until(log::flush());
+    }
+    Ok(is_on)
 }
 
 /// Refuses an address that was given twice, because the server would have two votes.

@@ -55,3 +55,32 @@ async fn a_long_ttl_is_named_as_the_cause_of_a_quarantine() {
         host.wait_for("log", "--time-limit").await;
     }
 }
+
+#[tokio::test]
+async fn the_url_turns_the_quarantine_off_unless_the_config_file_turns_it_on() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let url = format!("{}?restart_quarantine=false", fleet[0].url());
+    let masters = format!("masters = ['{url}']\nttl = '30m'");
+    host.write("config.toml", &masters);
+    let ran = host.run("redquorum run a -w 0s -- true").await;
+    assert_eq!(
+        ran.gave(0, "the URL turns the quarantine off")
+            .err
+            .lines()
+            .count(),
+        1
+    );
+    let strict = host.run("redquorum status --strict").await;
+    strict.gave(78, "--accept-risk no-quarantine)");
+
+    host.write(
+        "config.toml",
+        format!("{masters}\nrestart-quarantine = true"),
+    );
+    let ran = host.run("redquorum run a -w 0s -- true").await;
+    ran.gave(69, "ignoring restart_quarantine=false")
+        .gave(69, "in quarantine");
+
+    let misspelt = format!("redquorum status --masters '{url}e'");
+    host.run(&misspelt).await.gave(64, "neither true nor false");
+}

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use super::{Builder, ConfigError};
 use crate::api::redlock::Redlock;
-use crate::api::source::{MasterSource, check_distinct, clock_for, disambiguate_sentinel_groups};
+use crate::api::source::{
+    MasterSource, check_distinct, clock_for, disambiguate_sentinel_groups, restart_quarantine,
+};
 use crate::core::{Drift, Quorum, Ttl};
 use crate::error::as_text;
 use crate::master::{ConnectionTimeouts, Eligibility, Network};
@@ -48,6 +50,7 @@ impl Builder {
         let mut sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
         disambiguate_sentinel_groups(&mut sources)?;
         check_distinct(&sources)?;
+        settings.restart_quarantine = restart_quarantine(self.restart_quarantine, &sources)?;
         settings.quorum = match self.quorum {
             Some(needed) => Quorum::new(sources.len(), needed)?,
             None => Quorum::majority(sources.len())?,

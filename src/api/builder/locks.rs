@@ -152,6 +152,16 @@ impl Builder {
     /// have just been started and nobody holds locks there yet, as in tests, or if something else
     /// keeps a crashed master down for the longest TTL.
     ///
+    /// # In a URL
+    ///
+    /// A test can turn the quarantine off without a switch in the code under test, by passing
+    /// `redis://127.0.0.1:49153?restart_quarantine=false`. That logs a warning. The redis crate
+    /// ignores the parameter, so your own client can share the URL.
+    ///
+    /// The URLs of all masters and cluster nodes must agree, or the configuration is refused. Behind
+    /// Sentinel, the parameter belongs in the master's URL. An explicit `true` wins, here or in the
+    /// URL, so `restart_quarantine(true)` forbids a URL to turn the quarantine off.
+    ///
     /// # Corner cases
     ///
     /// - A new client waits up to a second longer, because servers report their uptime in whole
@@ -194,7 +204,7 @@ impl Builder {
     /// - The server is older than Redis 6.2, or its `INFO` lacks the replication ids or
     ///   `server_time_usec`.
     pub fn restart_quarantine(mut self, on: bool) -> Self {
-        self.settings.restart_quarantine = on;
+        self.restart_quarantine = Some(on);
         self
     }
 }

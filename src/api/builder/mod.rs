@@ -68,14 +68,15 @@ pub struct Builder {
     quorum: Option<usize>,
     drift_factor: f64,
     drift_floor: Duration,
+    restart_quarantine: Option<bool>,
     connect_timeout: Duration,
     /// The password files, and the user's callback that provides logins.
     credentials: CredentialSources,
     tls: TlsFiles,
     /// The callback that `on_event` sets, for the `redquorum` command.
     observer: Observer,
-    /// All other options. Within this value, the fields `quorum`, `drift` and `masters` are
-    /// placeholders until `build` computes them from the builder's fields above.
+    /// All other options. Within this value, the fields `quorum`, `drift`, `masters` and
+    /// `restart_quarantine` are placeholders until `build` computes them from the fields above.
     settings: Settings,
 }
 
@@ -86,6 +87,7 @@ impl Builder {
             quorum: None,
             drift_factor: 0.01,
             drift_floor: Duration::from_millis(2),
+            restart_quarantine: None,
             connect_timeout: CONNECT_TIMEOUT,
             credentials: CredentialSources::default(),
             tls: TlsFiles::default(),

@@ -2,6 +2,7 @@
 //! (S1, S15).
 
 mod masters;
+mod quarantine_in_url;
 mod quorum;
 mod resource_names;
 pub(crate) mod settings;

@@ -59,6 +59,8 @@ pub(crate) struct Route {
     pub(crate) group: Option<Arc<DiscoveryGroup>>,
     /// In a cluster, the slot that casts this vote, and the hash tag that puts keys into that slot.
     slot: Option<(usize, Arc<str>)>,
+    /// What the master's URL says of the quarantine.
+    pub(crate) restart_quarantine: Option<bool>,
 }
 
 impl Route {
@@ -69,7 +71,13 @@ impl Route {
             address: display_name(info.addr()).into(),
             group: None,
             slot: None,
+            restart_quarantine: None,
         }
+    }
+
+    /// Whether the master's URL turns the quarantine off.
+    pub(crate) fn skips_quarantine(&self) -> bool {
+        self.restart_quarantine == Some(false)
     }
 
     /// The route to the primary of a Sentinel group. The URL `master` has the group's name as host.
@@ -79,7 +87,13 @@ impl Route {
     ) -> Result<Self, InvalidUrl> {
         let route = Self::parse(master)?;
         let (name, _) = route.endpoint.address();
-        let mut seeds = parse_seeds(&name, sentinels)?;
+        let sentinels = sentinels.map(Self::parse).collect::<Result<Vec<_>, _>>()?;
+        // A sentinel's URL need not repeat the parameter, but must not contradict the master's.
+        let with_parameter = sentinels
+            .iter()
+            .filter(|one| one.restart_quarantine.is_some());
+        Self::check_quarantines_agree(with_parameter.chain([&route]))?;
+        let mut seeds = distinct_seeds(&name, &sentinels)?;
         seeds.iter_mut().for_each(|seed| seed.is_sentinel = true);
         Ok(Self {
             address: format!("{name} (sentinels)").into(),
@@ -93,15 +107,22 @@ impl Route {
         nodes: impl Iterator<Item = &'a str>,
         voters: usize,
     ) -> Result<Vec<Self>, InvalidUrl> {
-        let nodes: Vec<_> = nodes.collect();
-        let seeds = parse_seeds("", nodes.iter().copied())?;
+        let urls: Vec<_> = nodes.collect();
+        let nodes = urls
+            .iter()
+            .copied()
+            .map(Self::parse)
+            .collect::<Result<Vec<_>, _>>()?;
+        Self::check_quarantines_agree(&nodes)?;
+        let restart_quarantine = nodes.iter().find_map(|node| node.restart_quarantine);
+        let seeds = distinct_seeds("", &nodes)?;
         let first = Box::new(seeds[0].clone());
         // All URLs must name the same database. The first URL's database is used on all nodes, so
         // the order of the list would otherwise decide which keys are locked. Check `nodes`,
         // because `seeds` omits the second URL of a node that is listed twice.
         let database = |node: &Endpoint| node.info.redis_settings().db();
-        for url in nodes {
-            let own = database(&Self::parse(url)?.endpoint);
+        for (url, node) in urls.into_iter().zip(&nodes) {
+            let own = database(&node.endpoint);
             let used = database(&first);
             if own != used {
                 let reason = format!(
@@ -119,9 +140,29 @@ impl Route {
                 address: format!("{} (cluster, keys {tag}…)", first.name()).into(),
                 group: Some(group.clone()),
                 slot: Some((slot, tag.into())),
+                restart_quarantine,
             }
         };
         Ok(cluster::slots(voters).map(voter).collect())
+    }
+
+    /// Refuses URLs of which only some turn the quarantine off: it is one setting for all masters.
+    pub(crate) fn check_quarantines_agree<'a>(
+        routes: impl IntoIterator<Item = &'a Self>,
+    ) -> Result<(), InvalidUrl> {
+        let (off, on): (Vec<_>, Vec<_>) = routes
+            .into_iter()
+            .partition(|route| route.skips_quarantine());
+        match (off.first(), on.first()) {
+            (Some(off), Some(on)) => Err(InvalidUrl {
+                url: on.address.to_string(),
+                reason: format!(
+                    "it keeps the quarantine on, but the URL of {} has restart_quarantine=false; remove that, or in a test add it to all URLs",
+                    off.address
+                ),
+            }),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn address(&self) -> &Arc<str> {
@@ -237,13 +278,9 @@ fn normalised(address: &ConnectionAddr) -> String {
     }
 }
 
-/// Parses the URLs of sentinels or cluster nodes, and removes duplicates: a sentinel that is listed
-/// twice must not count twice towards a majority.
-fn parse_seeds<'a>(
-    group: &str,
-    urls: impl Iterator<Item = &'a str>,
-) -> Result<Vec<Endpoint>, InvalidUrl> {
-    let mut routes = urls.map(Route::parse).collect::<Result<Vec<_>, _>>()?;
+/// The endpoints of sentinels or cluster nodes, without duplicates: a sentinel that is listed twice
+/// must not count twice towards a majority.
+fn distinct_seeds(group: &str, routes: &[Route]) -> Result<Vec<Endpoint>, InvalidUrl> {
     if routes.is_empty() {
         return Err(InvalidUrl {
             url: group.to_owned(),
@@ -251,8 +288,8 @@ fn parse_seeds<'a>(
         });
     }
     let mut seen = BTreeSet::new();
-    routes.retain(|route| seen.insert(route.address.clone()));
-    Ok(routes.into_iter().map(|route| *route.endpoint).collect())
+    let distinct = routes.iter().filter(|route| seen.insert(&route.address));
+    Ok(distinct.map(|route| (*route.endpoint).clone()).collect())
 }
 
 fn new_group(

@@ -17,7 +17,12 @@ impl Route {
         let url = url.trim();
         let client =
             open_client(url).map_err(|reason| InvalidUrl::new(url, keep_tls(url, reason)))?;
-        Ok(Self::new(client))
+        let restart_quarantine =
+            quarantine_parameter(url).map_err(|reason| InvalidUrl::new(url, reason.into()))?;
+        Ok(Self {
+            restart_quarantine,
+            ..Self::new(client)
+        })
     }
 
     /// Splits each text into URLs, at commas, semicolons or white space.
@@ -113,6 +118,30 @@ fn open_client(url: &str) -> Result<Client, String> {
     Client::open(info).map_err(unreadable)
 }
 
+/// The value of `?restart_quarantine=`, the only setting that a URL can have.
+fn quarantine_parameter(url: &str) -> Result<Option<bool>, &'static str> {
+    let parsed = parse_redis_url(url).ok_or(EXPECTED)?;
+    let mut setting = None;
+    for (_, value) in parsed.query_pairs().filter(|(name, _)| is_quarantine(name)) {
+        let Ok(is_on) = value.to_ascii_lowercase().parse::<bool>() else {
+            return Err(
+                "`restart_quarantine` is neither true nor false; in a test, write ?restart_quarantine=false",
+            );
+        };
+        if setting.replace(is_on) == Some(!is_on) {
+            return Err("`restart_quarantine` is both true and false; give it once");
+        }
+    }
+    Ok(setting)
+}
+
+/// Accepts both spellings of the config file.
+fn is_quarantine(parameter: &str) -> bool {
+    parameter
+        .replace('-', "_")
+        .eq_ignore_ascii_case("restart_quarantine")
+}
+
 /// If `url` asks for TLS, gives the examples in `reason` TLS too, because users copy them.
 fn keep_tls(url: &str, reason: String) -> String {
     let url = url.to_ascii_lowercase();
@@ -175,6 +204,7 @@ fn check_parameter(info: &ConnectionInfo, name: &str, value: &str) -> Result<boo
     };
     let (agrees, remedy) = match &*name.to_ascii_lowercase() {
         "protocol" => return Ok(true),
+        name if is_quarantine(name) => return Ok(true),
         "db" | "database" => {
             let number = value
                 .parse::<u8>()

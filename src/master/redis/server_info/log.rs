@@ -153,7 +153,7 @@ impl VoteLog<'_> {
             Some(VoteChange::Quarantine(remaining)) => log!(
                 WARN,
                 master = text(master),
-                "the server has just started or taken over, so it grants no locks for {} (restart_quarantine)",
+                "the server has just started or taken over, so it grants no locks for {}; in a test, and only there, add ?restart_quarantine=false to its URL",
                 Rounded(remaining)
             ),
             // Log the quarantine, or the outage would seem to go on. Masters that fail together
