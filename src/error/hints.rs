@@ -61,10 +61,16 @@ pub(super) fn describe_unconfirmed(report: &RoundReport) -> String {
 }
 
 pub(super) fn describe_holder(holder: Option<&str>, report: &RoundReport) -> String {
-    match holder {
-        _ if report.met_foreign_value => "another library, or its key has other data".to_owned(),
-        Some(label) => label.escape_debug().to_string(),
-        None => "someone else".to_owned(),
+    if report.met_foreign_value {
+        return "another library, or its key has other data".to_owned();
+    }
+    let holder = holder.unwrap_or("someone else").escape_debug();
+    match report.key_expires_in {
+        Some(seconds) => format!(
+            "{holder}, and its key expires in {} unless it is extended",
+            Rounded(Duration::from_secs(seconds.get().into()))
+        ),
+        None => holder.to_string(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Each master's reply in a round, for errors and diagnostics.
 
 use std::fmt;
+use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub struct RoundReport {
     pub(crate) met_foreign_value: bool,
     /// The key that made a request fail with `NotALock` is a string without an expiry.
     pub(crate) met_key_without_expiry: bool,
+    /// In how many seconds the holder's key expires, if the key was read.
+    pub(crate) key_expires_in: Option<NonZeroU16>,
     /// The report may be stale: the masters did not answer the last attempt before the wait ended.
     pub(crate) is_outdated: bool,
     /// A hash of the token of a refused attempt.

@@ -1,12 +1,13 @@
 //! Builds the error for a refusal, and reads the key to find the cause: `SET NX` shows only that
 //! the key exists.
 
+use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::read::{Reading, Verdict, View};
+use super::read::{Copies, Reading, Verdict, View};
 use super::replies::Replies;
 use crate::coordinator::Masters;
 use crate::core::{Refusal, Terms, Ttl, Vote, fnv1a};
@@ -98,8 +99,9 @@ impl Replies {
 }
 
 /// Turns `Taken` into `NotALock` if all `keys` hold an application's data: a lock has one key, a
-/// semaphore one for each permit. Otherwise it records a foreign value, and with `wants_label` the
-/// holder's label. If the masters can't be read within `limit`, the error is returned unchanged.
+/// semaphore one for each permit. Otherwise it records a foreign value, the key's expiry, and with
+/// `wants_label` the holder's label. If the masters can't be read within `limit`, the error is
+/// returned unchanged.
 pub(crate) async fn explain(
     masters: &Masters,
     keys: &[Arc<[u8]>],
@@ -156,6 +158,7 @@ pub(crate) async fn explain(
             if sample.views().all(|view| view.answers > 0) {
                 masters.known_locks.insert(hash, label(&sample, masters));
             }
+            report.key_expires_in = seconds_to_expiry(&sample).filter(|_| keys.len() == 1);
             return error;
         }
     }
@@ -177,6 +180,7 @@ pub(crate) async fn explain(
                 .quorum
                 .is_blocked_by(foreign(&view) + reading.faults.len())
     });
+    report.key_expires_in = seconds_to_expiry(&reading).filter(|_| keys.len() == 1);
     if wants_label && reading.views().any(|view| view.verdict() == Verdict::Held) {
         let label = label(&reading, masters);
         *holder = label.as_deref().map(str::to_owned);
@@ -185,6 +189,14 @@ pub(crate) async fn explain(
         }
     }
     error
+}
+
+/// When the last holder's key expires on a quorum, in whole seconds, rounded up. `None` if no token
+/// is on a quorum of the masters that were read, or if it lasts for over 18 hours.
+fn seconds_to_expiry(reading: &Reading<'_>) -> Option<NonZeroU16> {
+    let view = reading.views().next()?;
+    let remaining = view.holders().map(Copies::remaining).max()?;
+    NonZeroU16::new(remaining.as_millis().div_ceil(1000).try_into().ok()?)
 }
 
 /// The label of a holder. Among several, another process is more worth naming than this one.

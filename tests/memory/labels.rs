@@ -107,3 +107,21 @@ async fn requests_for_several_permits_do_not_name_the_waiter_ahead() {
     let error = request("last").wait(ms(200)).await.unwrap_err().to_string();
     assert_contains!(error, "held by holder");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_says_when_the_key_expires() {
+    let masters = masters::<5>();
+    let _held = hold(&masters, ms(10_000)).await;
+    tokio::time::sleep(ms(2_500)).await;
+    let request = || redlock(&masters).lock(KEY);
+    let error = request().fail_if_busy().await.unwrap_err().to_string();
+    assert_contains!(
+        error,
+        "someone else, and its key expires in 8 s unless it is extended"
+    );
+    let error = request().wait(ms(3_000)).await.unwrap_err().to_string();
+    assert_contains!(
+        error,
+        "its key expires in 5 s unless it is extended; gave up after 3 s"
+    );
+}
