@@ -36,6 +36,7 @@ pub struct Job {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Want {
     Lock,
+    FairLock,
     Permit(usize),
     /// A random one of this many resources.
     AnyOf(usize),
@@ -56,6 +57,11 @@ impl Want {
         let any = |count| support::rng::random() as usize % count;
         match self {
             Self::Lock => client.hold("lock", TTL, section).await?,
+            Self::FairLock => {
+                let guard = redlock().lock("lock").ttl(TTL).fair().await?;
+                section.await;
+                guard.release().await?;
+            }
             Self::AnyOf(count) => client.hold(&name(any(count)), TTL, section).await?,
             Self::Permit(permits) => {
                 let permit = redlock().lock("lock").one_of(permits).await?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use redquorum_benches::Bar::Ratio;
 use redquorum_benches::support::fleet::Fleet;
 use redquorum_benches::support::process::Process;
 use redquorum_benches::{Figure, Masters, Options, Subject, take_turns};
@@ -61,12 +62,33 @@ pub async fn measure(row: &str, options: &Options) -> Vec<Figure> {
     .await
 }
 
+/// The rate of fair requests, beside that of default requests in the same turn.
+pub async fn fair(contest: Contest, options: &Options) -> Vec<Figure> {
+    take_turns(&[Subject::Redquorum], options, async |subject| {
+        let hold = |want| contest.hold_for(want, subject, Masters::Healthy, options);
+        let mut fair = hold(Want::FairLock).await.grants().bar(Ratio(0.8));
+        fair.compare("the default", &hold(Want::Lock).await.grants());
+        vec![fair]
+    })
+    .await
+}
+
 impl Contest {
+    pub async fn hold(&self, subject: Subject, masters: Masters, options: &Options) -> Timeline {
+        self.hold_for(Want::Lock, subject, masters, options).await
+    }
+
     /// Each turn has masters of its own, so that it leaves nothing to the next. If they fail, one
     /// hangs and one is killed after a second.
-    pub async fn hold(&self, subject: Subject, masters: Masters, options: &Options) -> Timeline {
+    async fn hold_for(
+        &self,
+        want: Want,
+        subject: Subject,
+        masters: Masters,
+        options: &Options,
+    ) -> Timeline {
         let mut fleet = Fleet::start(5).await;
-        let mut contenders = self.start(subject, masters, fleet.urls()).await;
+        let mut contenders = self.start(want, subject, masters, fleet.urls()).await;
         // If masters fail, rates are those from a second after that on.
         let uncounted = match masters {
             Masters::Healthy => 0.0,
@@ -82,13 +104,19 @@ impl Contest {
         Timeline::new(tenures, term.from + uncounted, term.until)
     }
 
-    async fn start(&self, subject: Subject, masters: Masters, urls: Vec<String>) -> Vec<Process> {
+    async fn start(
+        &self,
+        want: Want,
+        subject: Subject,
+        masters: Masters,
+        urls: Vec<String>,
+    ) -> Vec<Process> {
         let Self(tasks, section, pause) = *self;
         let job = |tasks: &usize| Job {
             subject,
             urls: urls.clone(),
             masters,
-            want: Want::Lock,
+            want,
             tasks: *tasks,
             sections: vec![Duration::from_millis(section)],
             blocks: true,

@@ -21,12 +21,14 @@ use std::process::ExitCode;
 use redquorum_benches::Subject;
 use redquorum_benches::program::{self, Row};
 
+use crate::contest::Contest;
+
 /// There is no baseline for waiting: redquorum is compared with rslock.
 const SUBJECTS: [Subject; 2] = [Subject::Rslock, Subject::Redquorum];
 
 /// What is done with the lock is a *section*. What is done without it is a *pause*. A row
 /// has one process, or one task in each process, unless it gives their number.
-const ROWS: [Row; 20] = [
+const ROWS: [Row; 23] = [
     ("one-process", "16 tasks; section 1 ms, pause 20 ms"),
     (
         "small-fleet",
@@ -47,6 +49,9 @@ const ROWS: [Row; 20] = [
         "fairness-uneven",
         "processes of 2 tasks and of 1; section 5 ms",
     ),
+    ("fair-processes", "fair(): 8 processes; section 1 ms"),
+    ("fair-fleet", "fair(): 4 processes of 4 tasks; section 1 ms"),
+    ("fair-local", "fair(): 16 tasks; section 1 ms"),
     ("idle-waiters", "1 000 tasks wait for one lock"),
     ("idle-waiters-own-locks", "5 000 tasks wait for a lock each"),
     ("hand-over", "a process waits for another's release"),
@@ -82,6 +87,9 @@ async fn main() -> ExitCode {
 
     let turns = ["3", "1"];
     program::run("contention", &ROWS, turns, async |row, options| match row {
+        "fair-processes" => contest::fair(Contest(&[1; 8], 1, 0), options).await,
+        "fair-fleet" => contest::fair(Contest(&[4; 4], 1, 0), options).await,
+        "fair-local" => contest::fair(Contest(&[16], 1, 0), options).await,
         "idle-waiters" => waiting::for_one_lock(options).await,
         "hand-over" => waiting::for_a_release(options).await,
         "dead-holder" => waiting::for_an_expiry(options).await,

@@ -31,6 +31,9 @@ impl<K: Kind> Request<K> {
     /// guard.
     pub(super) async fn execute(&self) -> Result<K::Guard, LockError> {
         let request = pin!(self.run_tracked(|activity| async {
+            if self.options.is_fair && !K::CAN_BE_FAIR {
+                return Err(InvalidRequest::Fair.into());
+            }
             let progress = self.begin_wait()?;
             admission::enter_early(&self.coordinator, activity, &progress).await?;
             // Box the future of `acquire`, so that its memory is allocated only now. While the
@@ -147,9 +150,10 @@ impl<K> Request<K> {
             retry,
             max_outage,
             fail_if_busy,
+            is_fair,
             ..
         } = self.options;
-        let limits = WaitLimits::new(wait, retry, max_outage, fail_if_busy)?;
+        let limits = WaitLimits::new(wait, retry, max_outage, fail_if_busy, is_fair)?;
         // `target` reports an invalid TTL, before any attempt.
         let ttl = Ttl::new(self.options.ttl).unwrap_or(Ttl::MAX);
         Ok(WaitProgress::begin(limits, ttl, &self.coordinator))

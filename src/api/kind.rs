@@ -30,6 +30,10 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     #[doc(hidden)]
     const HANDLES_DRAIN: bool = false;
 
+    /// Whether this kind supports [`Request::fair`].
+    #[doc(hidden)]
+    const CAN_BE_FAIR: bool = false;
+
     /// Waits for the lock within the limits in `progress`, and returns the guard.
     #[doc(hidden)]
     fn acquire(
@@ -113,6 +117,8 @@ impl Fenceable for Plain {
 impl Kind for Plain {
     type Guard = Guard;
 
+    const CAN_BE_FAIR: bool = true;
+
     async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
         let lock = Exclusive::new(request.target(&request.resource)?);
         request.acquire(&lock, progress).await
@@ -121,6 +127,8 @@ impl Kind for Plain {
 
 impl Kind for Fenced {
     type Guard = FencedGuard;
+
+    const CAN_BE_FAIR: bool = true;
 
     async fn acquire(
         request: &Request<Self>,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use crate::api::guard::Guard;
-use crate::api::kind::{Fenceable, Kind, Plain, Shared};
+use crate::api::kind::{Fenceable, Fenced, Kind, Plain, Shared};
 use crate::api::permit::OneOf;
 use crate::coordinator::Coordinator;
 use crate::error::LockError;
@@ -65,6 +65,7 @@ pub(crate) struct Options {
     pub(crate) retry: Retry,
     pub(super) max_outage: Option<Duration>,
     pub(super) fail_if_busy: bool,
+    pub(super) is_fair: bool,
     pub(super) auto_extend: bool,
     pub(super) max_hold: Duration,
     /// The heartbeat timeout, or [`Duration::MAX`] if the request needs no heartbeat.
@@ -102,6 +103,7 @@ impl Request {
                 retry: settings.retry,
                 max_outage: None,
                 fail_if_busy: false,
+                is_fair: false,
                 auto_extend: false,
                 max_hold: settings.max_hold,
                 heartbeat: Duration::MAX,
@@ -168,11 +170,53 @@ impl Request {
     /// Each permit is a separate lock. Permit 3 of `gpu` is the lock `{gpu}:permit:3`. All clients
     /// must ask for the same number of permits, which may be 1 to 1 024.
     ///
-    /// If all permits are taken, requests wait in order of arrival, and any release wakes the first
-    /// request.
+    /// If all permits are taken, *processes* take turns, and each serves its own requests in order
+    /// of arrival. So a request can overtake an earlier one of a process that has many.
     #[doc(alias = "semaphore")]
     pub fn one_of(self, permits: usize) -> Request<OneOf> {
         self.with_kind(OneOf { permits })
+    }
+
+    /// Serves the request in order of arrival, across processes. By default, *processes* take
+    /// turns: one with a hundred waiting requests gets the lock as often as one with a single
+    /// request. With `fair`, the single request waits for all of the hundred that came before it.
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// redlock.lock("seats").fair().hold(async |_lease| println!("first come, first served")).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// While the clients are connected to healthy masters, a fair request is not overtaken by a fair
+    /// request that was made over 100 ms later. So use `fair` in all clients of the lock. [P3] says
+    /// when other requests can overtake. The order needs the masters' queues, and so their scripts
+    /// and pub/sub. A fair request takes one more round trip, to one master.
+    ///
+    /// `fair` has no effect on a request that does not wait, such as one with
+    /// [`fail_if_busy`](Self::fail_if_busy). Only plain and [fenced](Self::fenced) locks have this
+    /// method. If [`shared`](Self::shared), [`one_of`](Self::one_of) or [`some_of`](Self::some_of)
+    /// follows it, the request fails with [`Invalid`](LockError::Invalid).
+    ///
+    /// ```compile_fail,E0599
+    /// # fn doc(redlock: redquorum::Redlock) {
+    /// redlock.lock("gpu").one_of(4).fair();
+    /// # }
+    /// ```
+    ///
+    /// [P3]: crate::guide::specification#p3-a-waiter-gets-its-turn
+    #[doc(alias("fifo", "fair_lock"))]
+    pub fn fair(mut self) -> Self {
+        self.options.is_fair = true;
+        self
+    }
+}
+
+impl Request<Fenced> {
+    /// Serves the request in order of arrival, as [for a plain lock](Request::<Plain>::fair).
+    pub fn fair(mut self) -> Self {
+        self.options.is_fair = true;
+        self
     }
 }
 

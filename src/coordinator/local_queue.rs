@@ -41,6 +41,11 @@ pub(crate) struct LocalQueue {
     /// The arrival number of the last task that had the lock, took an offer or forwent its turn.
     /// Any other task that leaves has given up waiting for a holder.
     last_served: Option<u64>,
+    /// The arrival number of the last fair task. Up to that task, the queue [keeps the
+    /// order](Self::keeps_order).
+    last_fair: Option<u64>,
+    /// The master and the name of the last join.
+    last_join: Option<(u8, ClientName)>,
     /// When a waiting task may try out of turn, in case the head's future is not polled or its
     /// guard has outlived the lease.
     overdue_at: Instant,
@@ -127,7 +132,7 @@ impl WakeSource {
 /// Who tries next when a lock is released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Successor {
-    /// A task of this process, whose attempt follows the release on the same connections.
+    /// A task of this process, whose attempt or fair join follows the release.
     LocalTask,
     /// A waiter that a master has to wake.
     WokenByMaster,
@@ -161,6 +166,8 @@ impl LocalQueue {
             head_turn: Turn::AlreadyHead,
             waiting: BTreeMap::new(),
             last_served: None,
+            last_fair: None,
+            last_join: None,
             overdue_at: Instant::now() + POLL_INTERVAL,
             wake_source: WakeSource::NotJoined,
             others_may_wait,
@@ -181,10 +188,23 @@ impl LocalQueue {
         self.debug_assert_invariants();
     }
 
+    /// Records that the task with this arrival number is fair.
+    pub(crate) fn mark_fair(&mut self, arrival: u64) {
+        self.last_fair = self.last_fair.max(Some(arrival));
+    }
+
     /// Gives the task its turn if it is the head, or the first to ask since the queue became
     /// overdue. Otherwise returns when to ask again.
     pub(crate) fn take_turn(&mut self, arrival: u64) -> Result<Turn, Instant> {
         let now = Instant::now();
+        if self.keeps_order() {
+            if self.overdue_at <= now {
+                self.replace_overdue_head(arrival);
+            }
+            if self.is_head(arrival) {
+                self.confirm_head_is_active();
+            }
+        }
         let turn = if self.is_head(arrival) {
             Ok(mem::take(&mut self.head_turn))
         } else if self.overdue_at <= now {
@@ -197,8 +217,29 @@ impl LocalQueue {
         turn
     }
 
-    /// Records that the head is about to join the queue on this master.
-    pub(crate) fn join_master(&mut self, master: usize, tracks_key: bool) {
+    /// Lets another task talk to the masters, where it would otherwise try out of turn. After a
+    /// holder that is the next task. After a head that is not polled, it is the task that asks.
+    fn replace_overdue_head(&mut self, asking: u64) {
+        let next = if self.head_holds_lock {
+            self.waiting.values().next()
+        } else {
+            self.waiting.get(&asking)
+        };
+        if let Some(next) = next.cloned() {
+            self.make_head(&next);
+            self.head_turn = Turn::MustJoin;
+            self.confirm_head_is_active();
+            self.wake_head();
+        }
+    }
+
+    /// Records that the head is about to join the queue on this master. Returns the master and the
+    /// name of the previous join.
+    pub(crate) fn join_master(
+        &mut self,
+        master: usize,
+        tracks_key: bool,
+    ) -> Option<(u8, ClientName)> {
         self.wake_source = if tracks_key {
             WakeSource::Tracking(master as u8)
         } else {
@@ -206,6 +247,7 @@ impl LocalQueue {
         };
         self.others_may_wait = true;
         self.debug_assert_invariants();
+        self.last_join.replace((master as u8, self.head.client))
     }
 
     /// Records that the head is about to sleep without having joined a master's queue.
@@ -255,7 +297,13 @@ impl LocalQueue {
     /// Decides who tries after this task, which has won the lock and is about to leave.
     pub(crate) fn choose_successor(&mut self, task: &Task) -> Successor {
         self.last_served = Some(task.arrival);
-        let successor = if self.is_head(task.arrival) {
+        let successor = if self.has_fair_task_besides(task.arrival) {
+            // The process keeps its entry in the master's queue, until the next task's join moves it.
+            self.streak_began = None;
+            self.head_turn = Turn::MustJoin;
+            self.others_may_wait = true;
+            Successor::LocalTask
+        } else if self.is_head(task.arrival) {
             self.choose_successor_of_head()
         } else {
             Successor::WokenByMaster
@@ -310,6 +358,9 @@ impl LocalQueue {
             self.wake_head();
         } else {
             self.waiting.remove(&arrival);
+            if self.last_served == Some(arrival) && self.keeps_order() {
+                self.wake_head();
+            }
         }
         self.debug_assert_invariants();
         Departure::OthersRemain
@@ -413,6 +464,25 @@ impl LocalQueue {
 impl LocalQueue {
     pub(crate) fn is_head(&self, arrival: u64) -> bool {
         self.head.arrival == arrival
+    }
+
+    /// Whether a fair task waits. The tasks ahead of it must then keep this process's place in the
+    /// master's queue too.
+    pub(crate) fn keeps_order(&self) -> bool {
+        if self.head_holds_lock {
+            self.has_fair_task_besides(self.head.arrival)
+        } else {
+            Some(self.head.arrival) <= self.last_fair
+        }
+    }
+
+    fn has_fair_task_besides(&self, arrival: u64) -> bool {
+        let next = if self.is_head(arrival) {
+            self.waiting.keys().next()
+        } else {
+            Some(&self.head.arrival)
+        };
+        next.is_some_and(|next| Some(*next) <= self.last_fair)
     }
 
     pub(super) fn head_holds_lock(&self) -> bool {

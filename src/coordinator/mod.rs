@@ -315,6 +315,12 @@ impl Masters {
         }
     }
 
+    /// Like [`queue_master`](Self::queue_master), for a process that has a fair request.
+    pub(crate) fn fair_queue_master(&self, key: &[u8], candidates: MasterSet) -> Option<usize> {
+        let server = |index: usize| Some((index, self.all[index].fair_queue_server_id()?));
+        lead(candidates.iter().filter_map(server), key)
+    }
+
     /// Reports that a request has no quorum without the silent masters.
     pub(crate) fn report_silent_as_needed(&self) {
         for master in self.all.iter() {

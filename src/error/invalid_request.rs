@@ -112,4 +112,9 @@ pub enum InvalidRequest {
         /// The maximum number that is allowed.
         most: usize,
     },
+    /// A [`fair`](crate::Request::fair) request was made into one for a read lock or for permits.
+    #[error(
+        "only a plain or fenced lock can be fair, not a read lock or a permit; remove `fair()`"
+    )]
+    Fair,
 }

@@ -125,6 +125,11 @@ pub(crate) trait Master: Send + Sync {
     /// process from a lock's queue.
     fn queue_server_id(&self) -> Option<u64>;
 
+    /// Like [`queue_server_id`](Self::queue_server_id), for a process that has a fair request.
+    fn fair_queue_server_id(&self) -> Option<u64> {
+        self.queue_server_id()
+    }
+
     /// The master's usual longest reply time, after which a caller may try the next master.
     fn reply_timeout(&self) -> Duration;
 

@@ -11,6 +11,8 @@ pub(crate) struct Join {
     pub(crate) client_name: ClientName,
     /// How long the process's first waiter has waited, which determines its position.
     pub(crate) waited_millis: u32,
+    /// The process has a fair request, so it takes that position even if it was woken.
+    pub(crate) keeps_order: bool,
 }
 
 /// The sorted-set score of the first process in a queue. The score changes whenever that process

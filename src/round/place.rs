@@ -46,6 +46,10 @@ impl Place {
         self.task.arrival
     }
 
+    pub(crate) fn is_head(&self) -> bool {
+        self.with_queue(|queue| queue.is_head(self.task.arrival)) != Some(false)
+    }
+
     /// Waits until this task is the head, or the queue is overdue.
     pub(crate) async fn turn(&self) -> Turn {
         loop {

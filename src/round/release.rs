@@ -63,6 +63,9 @@ impl Claim {
         refusal: Option<Refusal>,
     ) -> Release {
         let place = sent.place.take();
+        let queues = &masters.local_queues;
+        let keeps_order =
+            || queues.with_queue(&self.key, |queue| queue.keeps_order()) == Some(true);
         let wakes = || match (&place, refusal) {
             // If the request's connections have ended, waiters could not notify this holder, so
             // assume that there are some.
@@ -70,6 +73,8 @@ impl Claim {
                 place.prepare_release(!sent.takes.refused().is_empty())
                     || !Arc::ptr_eq(masters, &self.masters)
             }
+            // A fair task keeps this process's place in the queue, and its join wakes the first.
+            (None, _) if self.token().is_shared() && keeps_order() => false,
             // This process may still be in the semaphore's queue. It would offer the permit to
             // itself, and fail again at once.
             (None, Some(Refusal::NoQuorum)) => permits::parse_key(&self.key).is_none(),
@@ -92,7 +97,7 @@ impl Claim {
         match place {
             Some(place) => place.finish_release(),
             None if refusal.is_some() => {}
-            None => masters.local_queues.on_released(&self.key),
+            None => queues.on_released(&self.key),
         }
         release
     }

@@ -25,7 +25,7 @@
 //! a permit joins first if, within the last 100 ms, its process has woken another process or has
 //! given up waiting (`coordinator/local_queues.rs`). Other processes may be waiting then. Without
 //! this rule, a request that is cancelled and made again would overtake them. `try_once` and the
-//! last attempt of a wait ignore the queue.
+//! last attempt of a wait ignore the queue, unless the request is fair (`fair.rs`).
 
 use std::future::pending;
 use std::sync::Arc;
@@ -45,6 +45,7 @@ use crate::master::{Action, Command, Fault};
 use crate::round::replies::Replies;
 use crate::settings::timing::{
     PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, SHORTEST_PROBE_PAUSE, TRACKING_BURST, TRACKING_INTERVAL,
+    WAKE_REACTION,
 };
 
 /// The state that one request keeps between its joins.
@@ -115,11 +116,17 @@ impl<'a> Joiner<'a> {
         let _slot = masters.local_queues.join_throttle.acquire_slot().await;
         let mut expired_timeout = None;
         self.late_join = None;
-        while let Some(master) = masters.queue_master(self.key, plan.candidates) {
+        let keeps_order = place.with_queue(|queue| queue.keeps_order()) == Some(true);
+        let queue_master = if keeps_order {
+            Masters::fair_queue_master
+        } else {
+            Masters::queue_master
+        };
+        while let Some(master) = queue_master(masters, self.key, plan.candidates) {
             let tracked = plan
                 .tracked_permit
                 .filter(|_| masters.all[master].tracks_keys());
-            place.with_queue(|queue| queue.join_master(master, tracked.is_some()));
+            let previous = place.with_queue(|queue| queue.join_master(master, tracked.is_some()));
             // If the plan asks for `CLIENT TRACKING`, send `Check`, a read that makes the master
             // report the key's next change. Send it before the join, so that no release can fall
             // between the join's own read of the key and the start of the reports.
@@ -131,10 +138,23 @@ impl<'a> Joiner<'a> {
                 }
                 _ => self.send(master, Action::Check, self.key.clone()),
             });
-            let action = self.join_action(place, plan.unresponsive_score.take());
+            let action = self.join_action(place, keeps_order, plan.unresponsive_score.take());
             let mut reply = self.send(master, action, self.key.clone());
+            if keeps_order && let Some((old_master, old_name)) = previous.flatten() {
+                // No release removes the entry of another runtime, or that on a master which was
+                // only a fallback.
+                let is_back =
+                    usize::from(old_master) != master && plan.candidates == masters.every();
+                if is_back || old_name != masters.name {
+                    let leave = Action::ReleaseAndWake(old_name);
+                    let leave = Command::new(leave, self.key.clone(), Token::none(false));
+                    masters.all[usize::from(old_master)].send_unawaited(&leave);
+                }
+            }
             let least = match self.access {
                 Access::OneOf(_) => masters.short_timeout().min(PERMIT_JOIN_TIMEOUT),
+                // The next master's queue is empty, so moving there would overtake all waiters.
+                _ if keeps_order => WAKE_REACTION,
                 Access::Exclusive | Access::Shared => Duration::ZERO,
             };
             let limit = masters.all[master].reply_timeout();
@@ -215,11 +235,17 @@ impl<'a> Joiner<'a> {
 
     /// Builds the command that joins the queue. For a semaphore, the command asks for one free
     /// permit for each task in the local queue, up to [`FreePermits::CAPACITY`].
-    fn join_action(&self, place: &Place, unresponsive_score: Option<Score>) -> Action {
+    fn join_action(
+        &self,
+        place: &Place,
+        keeps_order: bool,
+        unresponsive_score: Option<Score>,
+    ) -> Action {
         let waited = self.began.elapsed().as_millis();
         let join = Join {
             client_name: self.masters.name,
             waited_millis: waited.try_into().unwrap_or(u32::MAX),
+            keeps_order,
         };
         let Access::OneOf(permits) = self.access else {
             return Action::Join(join, unresponsive_score);

@@ -30,6 +30,8 @@ pub(crate) struct WaitLimits {
     /// The user has set both the number of attempts and the backoff. Such a request is called
     /// *paced*; see `paced.rs`.
     pub(super) is_paced: bool,
+    /// The request waits, and is served in order of arrival; see `fair.rs`.
+    pub(super) is_fair: bool,
     backoff: Backoff,
 }
 
@@ -39,17 +41,20 @@ impl WaitLimits {
         retry: Retry,
         max_outage: Option<Duration>,
         fail_if_busy: bool,
+        is_fair: bool,
     ) -> Result<Self, InvalidRequest> {
+        let patience = match wait {
+            Some(Wait::No | Wait::For(Duration::ZERO)) => Patience::TriesOnce,
+            _ if fail_if_busy => Patience::FailsIfBusy,
+            _ => Patience::Waits,
+        };
         Ok(Self {
             wait,
             max_attempts: retry.attempts,
             max_outage,
-            patience: match wait {
-                Some(Wait::No | Wait::For(Duration::ZERO)) => Patience::TriesOnce,
-                _ if fail_if_busy => Patience::FailsIfBusy,
-                _ => Patience::Waits,
-            },
+            patience,
             is_paced: retry.is_paced(),
+            is_fair: is_fair && patience == Patience::Waits,
             backoff: retry.backoff()?,
         })
     }

@@ -31,6 +31,7 @@
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
+//! | `fair.rs` | requests that are served in order of arrival |
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `restart.rs` | starts a request again that has given its locks up, or has met an outage with `fail_if_busy` |
 //! | `outage.rs` | lets a request with a `max_outage` notice an outage, and give up |
@@ -39,6 +40,7 @@
 //! | `progress.rs` | how much of those limits a request has used, and when it gives up |
 
 pub(crate) mod admission;
+mod fair;
 mod join;
 mod leftovers;
 mod limits;
@@ -136,7 +138,8 @@ pub(crate) async fn acquire<C: Contender>(
     // A request with a limited number of attempts makes the first attempt at once, even if other
     // tasks are ahead. But if the user has also set the backoff, `skip_attempt` may count that
     // attempt without sending it, so that the request does not overtake those tasks.
-    let mut tries_now = is_first || progress.limits.has_attempt_limit();
+    let mut tries_now =
+        (is_first || progress.limits.has_attempt_limit()) && !progress.limits.is_fair;
     if tries_now
         && !is_first
         && let Some(place) = &place
@@ -205,7 +208,13 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
             _ => turn::wait(contender, &mut waiter, place, refused, progress).await?,
         };
 
-        // 3. Try again.
+        // 3. Try again, unless that would take a fair request past others.
+        if progress.limits.is_fair && waiter.is_behind(place.as_ref()) {
+            *refused = Box::pin(fair::refuse_out_of_turn(contender, progress)).await;
+            if refused.is_some() {
+                continue;
+            }
+        }
         match Box::pin(contender.attempt(trigger, place, progress)).await {
             Ok(won) => {
                 progress.record_granted();

@@ -121,6 +121,8 @@ pub(super) struct StepContext {
     pub(super) tries_at_polls: bool,
     /// The request has made at least one attempt.
     pub(super) has_tried: bool,
+    /// The request is served in order of arrival (`fair.rs`).
+    pub(super) is_fair: bool,
 }
 
 /// What one request has learned while it waits.
@@ -189,6 +191,10 @@ impl WaiterState {
     /// whenever the lock may be free.
     fn step_for_lock(&mut self, result: StepResult, context: StepContext) -> Step {
         match result {
+            // Like a waiter for a permit, a fair one stays in its queue, and checks each wake-up.
+            StepResult::Begin | StepResult::Woken if context.is_fair => {
+                self.step_for_permit(1, result, context)
+            }
             StepResult::Begin => self.begin(self.refusers, context),
             StepResult::Woken | StepResult::BackedOff => Step::Try(Trigger::Retry),
             StepResult::Turn(turn @ (Turn::AlreadyHead | Turn::MustJoin)) => {

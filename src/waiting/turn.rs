@@ -72,6 +72,12 @@ pub(super) async fn wait<'a>(
     // 3. Enter the local queue. A request that had left it returns to its old position.
     let queued = place
         .get_or_insert_with(|| Place::enter(masters, key, contender.access(), waiter.arrival).0);
+    if progress.limits.is_fair {
+        queued.with_queue(|queue| queue.mark_fair(queued.arrival()));
+        if waiter.arrival.is_none() {
+            waiter.begin_fair_wait(queued, progress.began);
+        }
+    }
     waiter.arrival = Some(queued.arrival());
     if let Some(refusal_kind) = refusal_kind {
         queued.with_queue(|queue| queue.record_refusal(refusal_kind));

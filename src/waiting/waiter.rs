@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::try_join_all;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::join::Joiner;
 use super::progress::WaitProgress;
@@ -36,6 +36,8 @@ pub(super) struct Waiter<'a> {
     joiner: Joiner<'a>,
     /// The request's position in the local queue, once it has had one.
     pub(super) arrival: Option<u64>,
+    /// The last reply to a join said that another process is first, or there was none yet.
+    is_behind: bool,
     /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
     is_poller: bool,
     #[cfg(feature = "metrics")]
@@ -48,10 +50,22 @@ impl<'a> Waiter<'a> {
             state: WaiterState::new(masters.every()),
             joiner: Joiner::new(masters, key, access),
             arrival: None,
+            is_behind: false,
             is_poller: false,
             #[cfg(feature = "metrics")]
             _waiting_gauge: crate::metrics::GaugeGuard::waiting(),
         }
+    }
+
+    /// Records that a fair request, which began at `began`, has entered the local queue.
+    pub(super) fn begin_fair_wait(&mut self, place: &Place, began: Instant) {
+        self.joiner.began = began;
+        self.is_behind = !place.is_head();
+    }
+
+    /// Whether other requests are known to be ahead, in the local queue or the master's.
+    pub(super) fn is_behind(&self, place: Option<&Place>) -> bool {
+        self.is_behind || place.is_some_and(|place| !place.is_head())
     }
 
     /// Records which masters have refused an attempt, so that the waiter queues on one of them. The
@@ -94,11 +108,14 @@ impl<'a> Waiter<'a> {
     ) -> Trigger {
         let mut result = StepResult::Begin;
         loop {
-            if let StepResult::Advised(advice, _) = result {
-                progress.record_behind(matches!(
-                    advice,
-                    Advice::Behind(_) | Advice::SleepBehind { .. }
-                ));
+            match result {
+                StepResult::Advised(advice, _) => {
+                    self.is_behind =
+                        matches!(advice, Advice::Behind(_) | Advice::SleepBehind { .. });
+                    progress.record_behind(self.is_behind);
+                }
+                StepResult::NoQueue | StepResult::BackedOff => self.is_behind = false,
+                _ => {}
             }
             let context = StepContext {
                 waited: self.joiner.began.elapsed(),
@@ -106,7 +123,16 @@ impl<'a> Waiter<'a> {
                     + self.joiner.masters.short_timeout().min(WAKE_REACTION),
                 tries_at_polls: progress.limits.has_attempt_limit() && !progress.limits.is_paced,
                 has_tried: progress.attempts() > 0,
+                is_fair: progress.limits.is_fair,
             };
+            // With limited attempts, the first is due as soon as the request knows its place.
+            if context.is_fair
+                && !context.has_tried
+                && progress.limits.has_attempt_limit()
+                && (matches!(result, StepResult::Advised(..)) || !place.is_head())
+            {
+                return Trigger::Retry;
+            }
             result = match self.state.step(self.joiner.access, result, context) {
                 Step::Try(trigger) => return trigger,
                 // A request with limited attempts must use them up even if its turn never comes.

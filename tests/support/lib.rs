@@ -15,6 +15,7 @@ pub mod inspect;
 pub mod kind;
 pub mod machine;
 pub mod masters;
+pub mod order;
 pub mod port;
 pub mod preload;
 pub mod process;

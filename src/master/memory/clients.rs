@@ -1,17 +1,20 @@
 //! Notifications from an in-process master to its clients: invalidations and wake-ups.
 //!
-//! An in-process master keeps no queues, so waiters poll with backoff. The master remembers the
-//! order in which it refused the clients, and wakes them in that order.
+//! Waiters poll an in-process master with backoff. The master remembers the order in which it
+//! refused the clients, and wakes them in that order. Only a client with a fair request joins that
+//! list by itself.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::format::permits;
 use crate::format::token::ClientName;
+use crate::master::queue::{Advice, Join};
 use crate::master::{Action, Answer, Command, Listener};
-use crate::settings::timing::POLL_INTERVAL;
+use crate::settings::timing::{POLL_INTERVAL, WAKE_REACTION};
 
 /// One client's connection, which closes when the client's `MemoryMasterView` is dropped.
 pub(super) type Client = Weak<dyn Listener>;
@@ -29,7 +32,10 @@ pub(super) struct Clients {
 struct RefusedClient {
     client: Client,
     is_reader: bool,
+    arrival: Instant,
     last_attempt: Instant,
+    /// The name under which the client has joined. It then stays until it leaves under that name.
+    joined_as: Option<ClientName>,
 }
 
 impl Clients {
@@ -83,17 +89,20 @@ impl Clients {
         };
         let queue = queue_of(&command.key);
         let mut refused = self.refused.remove(&queue).unwrap_or_default();
-        let position = refused.iter().position(|other| other.client.ptr_eq(client));
-        if let Some(position) = position {
-            refused.remove(position);
-        }
-        if answer.is_no() {
-            let entry = RefusedClient {
+        match refused.iter().position(|other| other.client.ptr_eq(client)) {
+            Some(position) if answer.is_no() || refused[position].joined_as.is_some() => {
+                refused[position].is_reader = is_reader;
+                refused[position].last_attempt = now;
+            }
+            Some(position) => drop(refused.remove(position)),
+            None if answer.is_no() => refused.push(RefusedClient {
                 client: client.clone(),
                 is_reader,
+                arrival: now,
                 last_attempt: now,
-            };
-            refused.insert(position.unwrap_or(refused.len()), entry);
+                joined_as: None,
+            }),
+            None => {}
         }
         let Some(first) = refused.first() else {
             return;
@@ -103,6 +112,46 @@ impl Clients {
         if admits_next {
             self.wake_first(&command.key);
         }
+    }
+
+    /// Does what `fair_join.lua` and `join.lua` do.
+    pub(super) fn join(
+        &mut self,
+        client: &Client,
+        key: &[u8],
+        join: Join,
+        is_free: bool,
+        now: Instant,
+    ) -> Advice {
+        let arrival = now - Duration::from_millis(join.waited_millis.into());
+        let refused = self.refused.entry(queue_of(key)).or_default();
+        refused.retain(|other| {
+            !other.client.ptr_eq(client) && now <= other.last_attempt + 2 * POLL_INTERVAL
+        });
+        let entry = RefusedClient {
+            client: client.clone(),
+            is_reader: false,
+            arrival,
+            last_attempt: now,
+            joined_as: Some(join.client_name),
+        };
+        let position = refused.partition_point(|other| other.arrival <= arrival);
+        refused.insert(position, entry);
+        match (position, is_free) {
+            (0, true) => return Advice::Free,
+            (0, false) => return Advice::Sleep(WAKE_REACTION),
+            (_, true) => self.wake_first(key),
+            (_, false) => {}
+        }
+        let millis = POLL_INTERVAL.as_millis() as u32;
+        Advice::SleepBehind { millis }
+    }
+
+    /// Removes the client that has joined under this name. Returns whether there was one.
+    pub(super) fn leave(&mut self, key: &[u8], name: ClientName) -> bool {
+        let has_name = |entry: &mut RefusedClient| entry.joined_as == Some(name);
+        let refused = self.refused.get_mut(key);
+        refused.is_some_and(|refused| refused.extract_if(.., has_name).count() > 0)
     }
 
     /// Wakes the first client that still waits for this key, and forgets the clients before it.

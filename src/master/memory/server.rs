@@ -101,9 +101,12 @@ fn needs_free_key(action: Action) -> bool {
 }
 
 /// Whether `executed`, `lose_requests` and `lose_replies` apply to this command. Background reads
-/// are exempt, because a test can't control when they are sent.
+/// and joins are exempt, because a test can't control when they are sent.
 fn is_visible_to_tests(command: &Command) -> bool {
-    !matches!(command.action, Action::Check | Action::ReadMarker)
+    !matches!(
+        command.action,
+        Action::Check | Action::ReadMarker | Action::Join(..)
+    )
 }
 
 impl MemoryServer {
@@ -164,6 +167,11 @@ impl MemoryServer {
         if let Some(fault) = self.rejection() {
             return Err(fault);
         }
+        if let Action::Join(join, _) = command.action {
+            let is_free = self.unexpired(&command.key, now).is_none();
+            let advice = self.clients.join(client, &command.key, join, is_free, now);
+            return Ok(Answer::Advice(advice));
+        }
         let answer = if self.clients.is_behind_writer(client, command, now) {
             self.executed += 1;
             Answer::OthersWait
@@ -177,6 +185,7 @@ impl MemoryServer {
     /// Executes a command, and notifies the clients if it frees a lock.
     pub(super) fn execute(&mut self, command: &Command, now: Instant) -> Reply {
         self.executed += usize::from(is_visible_to_tests(command));
+        self.leave_queue(command);
         let answer = self.apply(command, now)?;
         if command.action.is_release()
             && answer == Answer::Yes
@@ -188,13 +197,23 @@ impl MemoryServer {
         Ok(answer)
     }
 
+    /// If the command takes a process with fair requests out of the queue, wakes the next process.
+    pub(super) fn leave_queue(&mut self, command: &Command) {
+        if let Action::ReleaseAndWake(name) = command.action
+            && self.clients.leave(&command.key, name)
+            && command.token.is_none()
+        {
+            self.clients.wake_first(&command.key);
+        }
+    }
+
     fn apply(&mut self, command: &Command, now: Instant) -> Reply {
-        if command.token.is_shared() && !matches!(command.action, Action::Join(..)) {
+        if command.token.is_shared() {
             return Ok(self.apply_to_read_lock(command, now));
         }
         let held = self.unexpired(&command.key, now);
         match command.action {
-            // An in-memory master keeps no queue of waiters.
+            // `reply` handles the joins of fair requests, and no others are sent.
             Action::Join(..)
             | Action::JoinSemaphore { .. }
             | Action::Leave(_)

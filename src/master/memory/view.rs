@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::MemoryMaster;
 use super::clients::Client;
 use super::server::Reachability;
-use crate::core::{Age, Moment, Takeover, Term, Ttl};
+use crate::core::{Age, Moment, Takeover, Term, Ttl, fnv1a};
 use crate::master::read::{Content, Page, Query, ReadFuture};
 use crate::master::{
     Command, ConnectionOwner, Eligibility, Fault, Listener, Master, MasterState, Need, Persistence,
@@ -117,6 +117,8 @@ impl Master for MemoryMasterView {
         let mut memory = self.master.memory();
         if let Some(Fault::Silent { .. }) = memory.refusal() {
             memory.enqueue(&self.client(), release);
+        } else {
+            memory.leave_queue(release);
         }
     }
 
@@ -177,9 +179,14 @@ impl Master for MemoryMasterView {
         true
     }
 
-    /// An in-memory master keeps no queue: waiters poll, and a release ends their backoff early.
+    /// Only fair requests queue here. Others poll, and a release ends their backoff early.
     fn queue_server_id(&self) -> Option<u64> {
         None
+    }
+
+    fn fair_queue_server_id(&self) -> Option<u64> {
+        let id = fnv1a(self.address().as_bytes());
+        self.outage().is_none().then_some(id)
     }
 
     fn reply_timeout(&self) -> Duration {

@@ -1,5 +1,6 @@
 //! Waiting for a busy lock.
 
 pub(crate) mod backoff;
+mod fair;
 mod giving_up;
 mod same_process;

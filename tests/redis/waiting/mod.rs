@@ -1,6 +1,7 @@
 //! Waiting for a busy lock. How long that takes is checked in `tests/simulation/scenarios/waiting/`.
 
 mod attempts;
+mod fair;
 pub mod helpers;
 mod order;
 mod wakeup;

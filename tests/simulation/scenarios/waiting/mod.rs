@@ -3,6 +3,7 @@
 mod backoff;
 mod busy_process;
 mod contention;
+mod fair;
 mod hung_queue;
 mod leftovers;
 mod needless_attempts;

@@ -158,6 +158,15 @@ impl Worker {
         if !is_planted && matches!(wait, Wait::For(wait) if wait.as_millis() % 4 == 3) {
             request = request.fail_if_busy();
         }
+        // Half of the exclusive requests of each sort are fair.
+        let is_exclusive = matches!(spec.kind, Kind::Alone | Kind::Fenced);
+        if !is_planted
+            && is_exclusive
+            && matches!(wait, Wait::For(wait) if wait.as_millis() / 20 % 2 == 1)
+        {
+            self.world.saw("a fair request was made");
+            request = request.fair();
+        }
         let paced = match (wait, self.world.setting.planted) {
             (Wait::For(wait), Planted::Nothing) => Policy::for_wait(wait).zip(Some(now() + wait)),
             _ => None,

@@ -1,0 +1,70 @@
+//! Fair requests across processes.
+
+use std::sync::{Arc, Mutex};
+
+use redquorum::{Redlock, Wait};
+use tokio::runtime::{Builder, Handle};
+use tokio::time::sleep;
+
+use crate::support::client;
+use crate::support::fleet::Fleet;
+use crate::support::time::{SECOND, ms};
+use crate::support::wait::{LONG_TTL, finished};
+
+/// One process has 100 requests, which take turns on these runtimes. Another asks a second later.
+async fn assert_burst_comes_first(masters: usize, runtimes: &[Handle]) {
+    let fleet = Fleet::start(masters).await;
+    let connect = || client::connect(client::patient(fleet.builder()));
+    let (here, there) = (connect().await, connect().await);
+    for runtime in runtimes {
+        let here = here.clone();
+        let connecting = runtime.spawn(async move { here.masters().await.voting() });
+        assert_eq!(connecting.await.unwrap(), masters);
+    }
+    let held = fleet
+        .hold(fleet.client().await.lock("a").ttl(LONG_TTL))
+        .await;
+    let served = Arc::new(Mutex::new(Vec::new()));
+    let request = |redlock: &Redlock, name: &'static str| {
+        let (request, served) = (redlock.lock("a").fair(), served.clone());
+        async move {
+            let guard = request.fenced().wait(Wait::Forever).await.unwrap();
+            served.lock().unwrap().push(name);
+            drop(guard);
+        }
+    };
+    let burst = runtimes.iter().cycle().take(100);
+    let mut tasks = Vec::from_iter(burst.map(|runtime| runtime.spawn(request(&here, "burst"))));
+    fleet.wait_until_queued("a", 1).await;
+    sleep(SECOND + ms(100)).await;
+    tasks.push(tokio::spawn(request(&there, "later")));
+    fleet.wait_until_queued("a", 2).await;
+    drop(held);
+    for task in tasks {
+        finished(task).await.unwrap();
+    }
+    let served = served.lock().unwrap();
+    assert_eq!(served.iter().position(|name| *name == "later"), Some(100));
+}
+
+#[tokio::test]
+async fn p3_a_burst_of_fair_requests_is_not_overtaken() {
+    for masters in [1, 5] {
+        assert_burst_comes_first(masters, &[Handle::current()]).await;
+    }
+}
+
+/// Each multi-thread runtime queues under a name of its own.
+#[test]
+fn p3_a_burst_on_two_runtimes_is_not_overtaken() {
+    let start = |_| {
+        Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()
+            .unwrap()
+    };
+    let runtimes = [0, 1].map(start);
+    let handles = runtimes.each_ref().map(|runtime| runtime.handle().clone());
+    runtimes[0].block_on(assert_burst_comes_first(1, &handles));
+}

@@ -1,0 +1,141 @@
+//! Fair requests are served in order of arrival across processes (P3). The workers of the random
+//! seeds make fair requests during faults; here the masters are healthy, as the promise demands.
+
+use futures::future::join_all;
+use redquorum::Wait;
+use redquorum_test_support::kind::Kind;
+use redquorum_test_support::order::{Ledger, Style, burst, rush};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::{ROUND_TRIP, SETTLE, connect, delay_newest, hold, hold_plain, play};
+use crate::engine::clock::{ms, now};
+
+#[test]
+fn p3_a_burst_of_fair_requests_is_not_overtaken() {
+    for masters in [1, 5] {
+        for styles in [
+            [Style::Guard; 2],
+            [Style::Section, Style::Fenced],
+            [Style::Guard, Style::NotFair],
+        ] {
+            play(masters, async move |world| {
+                let ledger = burst([&connect(world).await, &connect(world).await], styles).await;
+                assert_eq!(ledger.overtakings(), [""; 0]);
+            });
+        }
+    }
+}
+
+/// `FAIR_SEEDS` sets the number of seeds.
+#[test]
+fn p3_fair_requests_of_any_style_keep_their_order() {
+    let seeds = std::env::var("FAIR_SEEDS").map_or(12, |seeds| seeds.parse().unwrap());
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        let masters = [1, 3, 5][seed as usize % 3];
+        play(masters, async move |world| {
+            let mut processes = Vec::new();
+            for number in 0..[1, 2, 3, 8][seed as usize / 3 % 4] {
+                processes.push(connect(world).await);
+                delay_newest(world, ms(number % 3 * 5));
+            }
+            // On several masters, a waiter without `fair` may find the lock free in a hand-over.
+            let unfair = if masters == 1 { 2 } else { 0 };
+            let unfair = join_all((0..unfair).map(|_| connect(world))).await;
+            let ledger = rush(seed, &processes, &unfair).await;
+            assert_eq!(ledger.overtakings(), [""; 0]);
+            sleep(SETTLE).await;
+            assert!(world.masters.iter().all(|master| !master.has_queue()));
+        });
+    }
+}
+
+/// Whatever comes before the fair request in its process must keep the process's place.
+#[test]
+fn p3_a_fair_request_keeps_its_place_behind_other_kinds() {
+    for kind in [Kind::Plain, Kind::Shared] {
+        play(1, async move |world| {
+            let (here, there) = (connect(world).await, connect(world).await);
+            let held = hold(kind.call(&here, "a")).await;
+            let next = tokio::spawn(kind.call(&here, "a").acquire(Wait::Forever));
+            sleep(SETTLE).await;
+            let fair = tokio::spawn(here.lock("a").fair().into_future());
+            sleep(ms(150)).await;
+            let later = tokio::spawn(there.lock("a").fair().into_future());
+            sleep(SETTLE).await;
+            drop(held);
+            drop(timeout(SETTLE, next).await.unwrap());
+            drop(timeout(SETTLE, fair).await.unwrap());
+            drop(timeout(SETTLE, later).await.unwrap().unwrap().unwrap());
+        });
+    }
+}
+
+#[test]
+fn s19_a_fair_request_that_is_not_polled_loses_its_place() {
+    for is_same_process in [true, false] {
+        play(1, async move |world| {
+            let held = hold_plain(world).await;
+            let here = connect(world).await;
+            let mut silent = here.lock("a").fair().into_future();
+            timeout(SETTLE, &mut silent).await.unwrap_err();
+            let process = if is_same_process {
+                here
+            } else {
+                connect(world).await
+            };
+            let waiter = tokio::spawn(process.lock("a").fair().into_future());
+            sleep(SETTLE).await;
+            drop(held);
+            let released = now();
+            let _held = waiter.await.unwrap().unwrap();
+            assert!(now() - released <= ms(1_250) + 3 * ROUND_TRIP);
+        });
+    }
+}
+
+#[test]
+fn p3_a_guard_that_outlives_its_lease_holds_no_fair_request_up() {
+    play(1, async |world| {
+        let redlock = connect(world).await;
+        let began = now();
+        let _expired = redlock.lock("a").fair().ttl(ms(2_500)).await.unwrap();
+        let _next = redlock.lock("a").fair().await.unwrap();
+        assert!(now() - began <= ms(2_550) + 5 * ROUND_TRIP);
+    });
+}
+
+/// The last waiter polls first, and so is the one that finds the silent ones.
+#[test]
+fn p3_waiters_that_are_not_polled_disturb_the_order_of_no_others() {
+    for count in [1, 2, 64] {
+        play(1, async move |world| {
+            let held = hold_plain(world).await;
+            let processes = join_all((0..count + 3).map(|_| connect(world))).await;
+            let mut silent = Vec::new();
+            for process in &processes[..count] {
+                let mut request = process.lock("a").fair().into_future();
+                timeout(ROUND_TRIP, &mut request).await.unwrap_err();
+                silent.push(request);
+            }
+            let ledger = Ledger::new();
+            let mut waiters = JoinSet::new();
+            for (number, process) in processes[count..].iter().enumerate() {
+                sleep(ms(700)).await;
+                waiters.spawn(ledger.clone().request(
+                    number,
+                    process.lock("a"),
+                    Style::Guard,
+                    ms(0),
+                ));
+            }
+            sleep(ms(900)).await;
+            drop(held);
+            timeout(ms(1_500) + SETTLE, waiters.join_all())
+                .await
+                .unwrap();
+            assert_eq!(ledger.overtakings(), [""; 0]);
+        });
+    }
+}
