@@ -17,7 +17,10 @@ async fn main() -> anyhow::Result<()> {
     // Without `fail_if_busy`, the request would wait for the holder.
     let guard = match request.fail_if_busy().await {
         Ok(guard) => guard,
-        Err(error) if error.is_busy() => return Ok(()), // skip the work
+        Err(error) if error.is_busy() => {
+            println!("skipping the work: {error}");
+            return Ok(());
+        }
         Err(error) => return Err(error.into()),
     };
 

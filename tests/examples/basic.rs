@@ -6,7 +6,7 @@ use redquorum::Redlock;
 use tokio::time::{Instant, sleep};
 
 use crate::masters::Masters;
-use crate::program::{Log, Program};
+use crate::program::{Log, Program, example};
 use crate::support::server::Server;
 
 #[tokio::test]
@@ -17,6 +17,28 @@ async fn basic_with_a_comma_in_the_password() {
     assert!(basic.exit().await.success());
     assert_eq!(log.count("the stock is updated"), 1);
     assert_eq!(log.count("so it grants no locks for"), 3);
+    assert_eq!(
+        log.count("in a test, and only there, add ?restart_quarantine=false"),
+        3
+    );
+}
+
+#[tokio::test]
+async fn the_run_after_a_crash_says_why_it_skips_the_work() {
+    let server = Server::start().await;
+    let crashed = server.builder().connect().await.unwrap();
+    let _left_behind = crashed
+        .lock("stock:42")
+        .ttl(Duration::from_secs(3600))
+        .await
+        .unwrap();
+    let url = format!("{}?restart_quarantine=false", server.url());
+    let log = Log::new();
+    let mut basic = Program::start(example("basic").env("REDQUORUM_MASTERS", url), &log);
+    assert!(basic.exit().await.success());
+    let reason = r#"skipping the work: "stock:42" is held by someone else, and its key expires in"#;
+    assert_eq!(log.count(reason), 1);
+    assert_eq!(log.count("the stock is updated"), 0);
 }
 
 /// The example's `main`, with other work.
@@ -29,7 +51,10 @@ async fn program(masters: String, work: impl Future<Output = ()>) -> anyhow::Res
     // Without `fail_if_busy`, the request would wait for the holder.
     let guard = match request.fail_if_busy().await {
         Ok(guard) => guard,
-        Err(error) if error.is_busy() => return Ok(()), // skip the work
+        Err(error) if error.is_busy() => {
+            println!("skipping the work: {error}");
+            return Ok(());
+        }
         Err(error) => return Err(error.into()),
     };
 

@@ -18,6 +18,7 @@ mod checkout;
 mod fencing;
 mod helpers;
 mod hosts;
+mod interrupted;
 mod job;
 mod leader;
 mod manual;

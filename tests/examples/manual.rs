@@ -3,6 +3,7 @@
 
 const BASIC: &str = include_str!("../../examples/basic.rs");
 const CHECKOUT: &str = include_str!("../../examples/checkout/shop.rs");
+const INTERRUPTED: &str = include_str!("../../examples/interrupted.rs");
 const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
@@ -26,6 +27,7 @@ fn assert_shows(page: &str, examples: &[&str]) {
 #[test]
 fn it_shows_the_code_of_the_examples() {
     assert_shows(include_str!("../../README.md"), &[BASIC]);
+    assert_shows(include_str!("../../docs/guide.md"), &[INTERRUPTED]);
     assert_shows(include_str!("../../docs/jobs.md"), &[JOB, LEADER]);
 }
 
