@@ -1,15 +1,29 @@
-//! The sections of `--help` that follow a subcommand's options: the risks, the states of a lock,
-//! and the fields of `--json`.
+//! The sections of `--help` that follow a subcommand's options: details of supervision, the risks,
+//! the states of a lock, and the fields of `--json`.
 
 use crate::exit;
 
 pub fn of_run() -> String {
-    [RUN, exit::HELP].join("\n\n")
+    [SUPERVISION, RUN, exit::HELP].join("\n\n")
 }
 
 pub fn of_status() -> String {
     [RISKS, STATUS, exit::HELP].join("\n\n")
 }
+
+const SUPERVISION: &str = "\
+Supervision:
+  Allow the command ten processes, plus one for each configured Redis server. `ulimit -u` and a
+  container's pids limit must cover these and the job's processes.
+
+  If the command is process 1 of a container, it reaps orphaned processes, as an init process does.
+
+  If stderr is blocked or full, the command drops its own messages and goes on supervising. It
+  later says how many it has dropped.
+
+  A `redquorum run` inside the job exits with 75 if it asks for the same lock. It recognises the
+  lock by the environment variable REDQUORUM_HELD, which the outer command sets. If the inner
+  command runs in the background and should wait for the lock, unset that variable for it.";
 
 const RUN: &str = r#"JSON:
   With --json, an error is {"error": …} on stderr. Lines of {"notice": …} may come before it. Most

@@ -12,7 +12,7 @@ use redquorum::{
 use crate::events::{self, Warning};
 use crate::exit::{Exit, TAKEN};
 use crate::held::Held;
-use crate::job::{self, FENCING_TOKEN, FinishedJob, Job, Limits, PERMIT, ProgramEnd};
+use crate::job::{self, FENCING_TOKEN, FinishedJob, Job, Limits, PERMIT, ProgramEnd, SignalTarget};
 use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
@@ -73,6 +73,17 @@ pub struct Run {
     /// they have ended.
     #[arg(long, value_name = "DURATION", default_value = "forever", value_parser = time_limit)]
     time_limit: Duration,
+    /// Forward signals such as SIGTERM to the program alone, so that it can stop its own workers.
+    ///
+    /// Use it for a daemon such as Celery or gunicorn. The lock is extended for as long as the
+    /// program takes to stop. Any processes that it leaves then get SIGTERM, and SIGKILL 10s later.
+    /// A lost lock and --time-limit still end the whole job.
+    ///
+    /// A wrapper script must start the daemon with `exec`, or the script gets the signals instead.
+    /// If the job has the terminal, Ctrl-C still reaches its whole process group. Under systemd,
+    /// also set KillMode=mixed.
+    #[arg(long)]
+    single_child: bool,
     #[command(flatten)]
     once: OnceFlags,
     /// Acquire a read lock: other --shared holders may run at the same time.
@@ -370,9 +381,14 @@ impl Run {
             time: self.time_limit,
             max_hold: config.max_hold.unwrap_or(Duration::MAX),
         };
+        let target = if self.single_child {
+            SignalTarget::Program
+        } else {
+            SignalTarget::Group
+        };
         // Warnings come before the job's own output.
         stderr::catch_up();
-        let job = Job::spawn(&self.program, &variables, lease, ttl, output);
+        let job = Job::spawn(&self.program, &variables, lease, ttl, target, output);
         let job = job.map_err(|error| Exit::program(&self.program[0], error))?;
         job.supervise(lease, ttl, limits, signals).await
     }

@@ -60,6 +60,7 @@ pub const PERMIT: &str = "REDQUORUM_PERMIT";
 pub struct Job {
     program: Pid,
     group: Pid,
+    signal_target: SignalTarget,
     exec_failure: ExecFailurePipe,
     tree: ProcessTree,
     watchdog: Watchdog,
@@ -78,6 +79,15 @@ pub struct Job {
     cancelled_by: Option<Signal>,
     /// The program was still running at the time limit.
     is_overdue: bool,
+}
+
+/// Who gets a forwarded signal that asks the job to end.
+#[derive(Clone, Copy, PartialEq)]
+pub enum SignalTarget {
+    /// The job's process group, because a shell does not pass signals on to its commands.
+    Group,
+    /// The program alone, which stops its own workers.
+    Program,
 }
 
 /// Limits on how long a job may run. [`Duration::MAX`] means no limit.
@@ -139,6 +149,7 @@ impl Job {
         variables: &[(&str, String)],
         lease: &LeaseHandle,
         ttl: Duration,
+        signal_target: SignalTarget,
         output: Output,
     ) -> io::Result<Self> {
         #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -168,6 +179,7 @@ impl Job {
         Ok(Self {
             program,
             group,
+            signal_target,
             exec_failure,
             tree: ProcessTree::new(getpid(), watchdog.pid(), program, group),
             watchdog,
@@ -274,7 +286,8 @@ impl Job {
     /// Ends an overdue job, or the processes left by a cancelled or crashed program. Call it until
     /// it returns `true`. After a normal exit nothing is killed, as the program may start a daemon.
     async fn clean_up(&mut self, deadline: &mut Option<Instant>) -> bool {
-        let was_terminated = self.cancelled_by == Some(SIGTERM);
+        let group_got_sigterm =
+            self.cancelled_by == Some(SIGTERM) && self.signal_target == SignalTarget::Group;
         let code = self.status.and_then(WaitStatus::exit_status);
         // A script that traps Ctrl-C exits with 130, and its background commands ignore the signal.
         let was_cancelled =
@@ -283,7 +296,7 @@ impl Job {
             return true;
         }
         let deadline = deadline.get_or_insert_with(|| {
-            if was_terminated {
+            if group_got_sigterm {
                 self.tree.signal_outside_group(SIGTERM);
             } else {
                 self.tree.signal(SIGTERM);
@@ -351,9 +364,10 @@ impl Job {
                 if !has_no_effect && self.cancelled_by != Some(SIGTERM) {
                     self.cancelled_by = Some(signal);
                 }
-                killpg(self.group, signal)
+                self.signal_the_target(signal)
             }
-            SIGHUP | SIGQUIT | SIGWINCH if self.terminal.exists() => killpg(self.group, signal),
+            SIGHUP | SIGQUIT if self.terminal.exists() => self.signal_the_target(signal),
+            SIGWINCH if self.terminal.exists() => killpg(self.group, signal),
             // Signals such as SIGHUP and SIGUSR1 ask the program to reload or to reopen its log.
             // Send them to the program alone, because they would kill its children.
             _ if self.status.is_none() => kill(self.program, signal),
@@ -364,6 +378,14 @@ impl Job {
                 "no permission to send {signal} to the job (pid {})",
                 self.program
             ));
+        }
+    }
+
+    fn signal_the_target(&self, signal: Signal) -> nix::Result<()> {
+        match self.signal_target {
+            SignalTarget::Program if self.status.is_none() => kill(self.program, signal),
+            // Once the program has exited, only the processes that it has left can get the signal.
+            SignalTarget::Program | SignalTarget::Group => killpg(self.group, signal),
         }
     }
 

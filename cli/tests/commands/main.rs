@@ -24,6 +24,7 @@ mod outage;
 mod quarantine;
 #[path = "../../../tests/compat/releases/command/mod.rs"]
 mod released;
+mod single_child;
 #[cfg(target_os = "linux")]
 mod stderr_faults;
 mod stdout_faults;
