@@ -31,6 +31,9 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Args)]
 pub struct Run {
     /// Name of the lock. One that looks like a path is only a name: no file is used.
+    ///
+    /// Names are compared as text, so ./job and /opt/job are different locks. A name that begins
+    /// with ./ or ../ causes a warning, which the host that runs the job prints even with --quiet.
     name: String,
     /// How long to wait for the lock, such as 30s or 5m; a plain number is seconds. Default: `wait`
     /// in the config file, or forever; but see --nonblock. If the wait ends while the command is still
@@ -171,10 +174,11 @@ impl Run {
         let is_held = held.is_ok();
         let accepted = settings.accepted_risks();
         // With --quiet only the host that runs the job warns, because cron mails all output.
-        if let Some(warning) = once.and_then(OnceJob::calendar_warning)
-            && (is_held || !self.quiet)
-        {
-            accepted.warn(Risk::Calendar, warning, output);
+        if is_held || !self.quiet {
+            self.warn_of_relative_path(output);
+            if let Some(warning) = once.and_then(OnceJob::calendar_warning) {
+                accepted.warn(Risk::Calendar, warning, output);
+            }
         }
         let leaves_key = is_held && leaves_key;
         self.print_warnings(leaves_key, &accepted, output);
@@ -217,6 +221,16 @@ impl Run {
         // Masters that connected only after the quorum had answered may have added warnings.
         self.print_warnings(leaves_key, &accepted, output);
         finished.map(FinishedJob::exit)
+    }
+
+    /// A script that locks `$0` takes a different lock for each path by which it is started.
+    fn warn_of_relative_path(&self, output: Output) {
+        let name = &self.name;
+        if name.starts_with("./") || name.starts_with("../") {
+            output.notice(format!(
+                "warning: the lock's name {name:?} is a relative path, so a run that spells the path differently takes another lock, and the job may run twice; use one fixed name everywhere"
+            ));
+        }
     }
 
     /// Prints the new warnings about masters. With `--quiet`, it prints only the eviction warning,

@@ -1,6 +1,6 @@
 //! Each habit from flock(1) works, or gets the form that does.
 
-use crate::shell::Host;
+use crate::shell::{Host, quoted};
 
 #[tokio::test]
 async fn the_options_of_flock_work_on_a_lock_that_is_named_like_a_path() {
@@ -89,4 +89,53 @@ async fn the_ported_cron_line_of_the_manual_locks_both_its_programs() {
         host.write("stop", "");
     });
     first.gave(0, "");
+}
+
+const RELATIVE: &str = "is a relative path";
+
+#[tokio::test]
+async fn a_script_that_locks_its_relative_path_is_warned_despite_quiet() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    host.write("job", r#"exec redquorum run -nq "$0" -- sh idle "$1""#);
+    let path = quoted(host.path("job"));
+    let cron = host.start(&format!("sh {path} cron 2>cron.err"));
+    host.pid("cron").await;
+    let person = host.start("sh ./job person 2>person.err");
+    host.pid("person").await;
+    let warning = format!("warning: the lock's name \"./job\" {RELATIVE}");
+    host.wait_for("person.err", &warning).await;
+
+    // A host that skips the job warns only without --quiet.
+    assert_eq!(host.run("sh ./job").await.gave(75, "").err, "");
+    let skipped = host.run("redquorum run -n ./job -- true").await;
+    skipped.gave(75, &warning);
+
+    host.write("stop", "");
+    assert_eq!(cron.status().await, Some(0));
+    assert_eq!(person.status().await, Some(0));
+    assert_eq!(host.read("cron.err"), "");
+}
+
+#[tokio::test]
+async fn the_warning_of_a_relative_path_changes_neither_status_nor_output() {
+    let (host, _fleet) = Host::with_disks(1).await;
+    for (arguments, warnings) in [
+        ("./job", 1),
+        ("../bin/job", 1),
+        ("./job --shared", 1),
+        ("./permit --permits 2", 1),
+        ("./job --once x", 1),
+        ("./job --json --verbose", 1),
+        ("./job --json", 0),
+        ("/opt/./job", 0),
+        ("team/job", 0),
+        (".job", 0),
+        ("job --once ./x", 0),
+    ] {
+        let script = format!("redquorum run {arguments} -- sh -c 'echo hello; exit 7'");
+        let ran = host.run(&script).await.gave(7, "");
+        assert_eq!(ran.out, "hello\n");
+        let found = ran.err.matches(RELATIVE).count();
+        assert_eq!(found, warnings, "{arguments}: {ran:?}");
+    }
 }
