@@ -78,9 +78,10 @@ pub struct Run {
     time_limit: Duration,
     /// Forward signals such as SIGTERM to the program alone, so that it can stop its own workers.
     ///
-    /// Use it for a daemon such as Celery or gunicorn. The lock is extended for as long as the
-    /// program takes to stop. Any processes that it leaves then get SIGTERM, and SIGKILL 10s later.
-    /// A lost lock and --time-limit still end the whole job.
+    /// Use it for a daemon such as Celery, whose workers lose their tasks if they get the signal
+    /// too. The lock is extended for as long as the program takes to stop. After SIGTERM or SIGINT,
+    /// any processes that it leaves get SIGTERM, and SIGKILL 10s later. A lost lock and
+    /// --time-limit still end the whole job.
     ///
     /// A wrapper script must start the daemon with `exec`, or the script gets the signals instead.
     /// If the job has the terminal, Ctrl-C still reaches its whole process group. Under systemd,
