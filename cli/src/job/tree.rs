@@ -15,7 +15,8 @@ pub struct ProcessTree {
     process_groups: [Pid; 2],
     /// The `run` process, which adopts the job's orphans. `None` without a usable `/proc`.
     supervisor: Option<Process>,
-    /// The supervisor's child that kills the job if the supervisor can't. It is no part of the job.
+    /// The watchdog is a child of the supervisor, but does not belong to the job. `refresh` needs
+    /// its pid to skip it.
     watchdog: Pid,
     /// The job's processes, as `refresh` last found them. If the supervisor is killed, they get
     /// another parent, and can no longer be found among its descendants. The watchdog then needs
