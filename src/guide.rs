@@ -115,7 +115,7 @@ pub mod protocol {}
 ///
 /// # `guarded_update.rs`
 ///
-/// A table of a database:
+/// The statements of `stock.sql` from Rust:
 ///
 /// ```ignore
 #[doc = include_str!("../docs/samples/guarded_update.rs")]
@@ -127,6 +127,14 @@ pub mod protocol {}
 ///
 /// ```
 #[doc = include_str!("../docs/samples/ports/lease.rs")]
+/// ```
+///
+/// # `stock.sql`
+///
+/// A table that refuses outdated tokens:
+///
+/// ```sql
+#[doc = include_str!("../docs/samples/stock.sql")]
 /// ```
 ///
 /// # `stoppable.rs`

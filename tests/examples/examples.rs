@@ -25,6 +25,6 @@ mod manual;
 mod tested;
 mod textbook;
 
-use helpers::{masters, program, provider};
+use helpers::{database, masters, program, provider};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");

@@ -2,42 +2,100 @@
 
 use std::sync::{Arc, Mutex};
 
-use redquorum::{MemoryMaster, Redlock};
 use ureq::typestate::WithBody;
 
+use crate::database::{Database, Engine};
+use crate::guarded_put;
+use crate::guarded_update::{self, statement};
+use crate::support::client;
+use crate::support::server::Server;
 use crate::support::wait::LIMIT;
-use crate::{guarded_put, guarded_update};
 
-/// The tokens of an owner and of the next one.
+const ROWS: &str = "INSERT INTO stock (id, amount) VALUES ('7', 100), ('8', 100)";
+
+/// The tokens of an owner and of the next one. They come from a real server, whose counter starts
+/// at its clock time.
 async fn tokens() -> (u64, u64) {
-    let master = MemoryMaster::new("memory");
-    let builder = Redlock::builder().memory_masters([&master]);
-    let redlock = builder.build().unwrap();
+    let server = Server::start().await;
+    let redlock = client::connect(server.builder()).await;
     let token = async || redlock.lock("a").fenced().await.unwrap().fencing_token();
-    (token().await, token().await)
+    let (late, current) = (token().await, token().await);
+    assert_eq!(late.to_string().len(), 16, "as stock.sql says");
+    (late, current)
+}
+
+/// `read` takes an id and a token, and `write` an id, an amount and a token.
+async fn assert_refuses_the_late_write(
+    read: impl Fn(&str, u64) -> Option<i64>,
+    write: impl Fn(&str, i64, u64) -> bool,
+) {
+    let (late, current) = tokens().await;
+    assert!(write("7", 10, late));
+    assert_eq!(read("7", current), Some(10));
+    assert!(!write("7", 11, late), "between a read and its write");
+    assert_eq!(read("7", late), None);
+    assert!(write("7", 9, current));
+    assert!(!write("7", 11, late));
+    assert_eq!(read("7", current), Some(9), "an owner reads again");
+    assert!(write("7", 8, current), "an owner writes more than once");
+    assert!(write("7", 8, current), "an owner writes the same again");
+    assert_eq!(read("7", current), Some(8));
+
+    assert_eq!(read("8", late), Some(100), "each row has its own fence");
+    assert!(write("8", 1, current));
+    assert!(!write("8", 2, late), "after a write without a read");
+    assert_eq!(read("9", current), None);
+    assert!(!write("9", 1, current));
 }
 
 #[tokio::test]
-async fn s16_a_database_refuses_the_late_write() {
-    let (late, current) = tokens().await;
+async fn s16_sqlite_refuses_the_late_write() {
     let db = rusqlite::Connection::open_in_memory().unwrap();
-    db.execute(guarded_update::TABLE, []).unwrap();
-    db.execute("INSERT INTO stock (id, amount) VALUES ('7', 100)", [])
-        .unwrap();
-    let set = |amount, token| guarded_update::set_amount(&db, "7", amount, token).unwrap();
-    let amount = || -> i64 {
-        let row = db.query_row("SELECT amount FROM stock", [], |row| row.get(0));
-        row.unwrap()
+    db.execute(statement("table"), []).unwrap();
+    db.execute(ROWS, []).unwrap();
+    assert_refuses_the_late_write(
+        |id, token| guarded_update::amount(&db, id, token).unwrap(),
+        |id, amount, token| guarded_update::set_amount(&db, id, amount, token).unwrap(),
+    )
+    .await;
+}
+
+/// Passes the parameters that the comments of `stock.sql` list.
+async fn assert_server_refuses_the_late_write(engine: Engine) {
+    let db = Database::start(engine).await;
+    db.run(statement("table"));
+    db.run(ROWS);
+    let read = |id: &str, token: u64| {
+        let (id, token) = (format!("'{id}'"), token.to_string());
+        db.update(statement("record"), &[&token, &id, &token]);
+        let amount = db.query(statement("read"), &[&id, &token]);
+        (!amount.is_empty()).then(|| amount.parse().unwrap())
     };
-    assert!(set(10, late));
-    assert_eq!(guarded_update::amount(&db, "7", current), Ok(Some(10)));
-    assert_eq!(guarded_update::amount(&db, "7", late), Ok(None));
-    assert!(!set(11, late), "between a read and its write");
-    assert!(set(9, current));
-    assert!(!set(11, late));
-    assert_eq!(amount(), 9);
-    assert!(set(8, current), "an owner writes more than once");
-    assert_eq!(amount(), 8);
+    let write = |id: &str, amount: i64, token: u64| {
+        let (id, amount, token) = (format!("'{id}'"), amount.to_string(), token.to_string());
+        db.update(statement("write"), &[&amount, &token, &id, &token]) == 1
+    };
+    assert_refuses_the_late_write(read, write).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: make test-samples"]
+async fn sample_s16_postgresql_refuses_the_late_write() {
+    assert_server_refuses_the_late_write(Engine::Postgres).await;
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB: make test-samples"]
+async fn sample_s16_mariadb_refuses_the_late_write() {
+    let sql_mode = "STRICT_ALL_TABLES";
+    assert_server_refuses_the_late_write(Engine::MariaDb { sql_mode }).await;
+}
+
+/// Such a server clamps a number that is too large for its column.
+#[tokio::test]
+#[ignore = "needs MariaDB: make test-samples"]
+async fn sample_s16_mariadb_without_strict_mode_refuses_the_late_write() {
+    assert_server_refuses_the_late_write(Engine::MariaDb { sql_mode: "" }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! What the examples run with.
 
+pub(crate) mod database;
 pub(crate) mod masters;
 pub(crate) mod program;
 pub(crate) mod provider;
