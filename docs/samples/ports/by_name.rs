@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -104,8 +105,17 @@ impl Locks for NamedLocks {
 }
 
 impl Drop for NamedLocks {
-    /// Dropping the guards would release their locks.
+    /// Dropping the guards now would release their locks, so a thread keeps them until the locks
+    /// have expired. The client's connections close then. The thread doesn't delay the exit.
     fn drop(&mut self) {
-        mem::forget(mem::take(&mut *self.slots()));
+        let slots = mem::take(&mut *self.slots());
+        let until = |slot: &Slot| Some(slot.try_lock().ok()?.as_ref()?.1);
+        if let Some(last) = slots.values().filter_map(until).max() {
+            let left = last.saturating_duration_since(Instant::now());
+            thread::spawn(move || {
+                thread::sleep(left);
+                drop(slots);
+            });
+        }
     }
 }
