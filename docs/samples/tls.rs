@@ -1,7 +1,7 @@
 //! A master with TLS whose certificate is from an authority of your own, and which
 //! wants to see a certificate of yours.
 
-use redis::{Client, ClientTlsConfig, RedisResult, TlsCertificates};
+use redquorum::redis::{Client, ClientTlsConfig, RedisResult, TlsCertificates};
 
 /// A client for `Builder::redis_clients`. The authority, the certificate and its key
 /// are the contents of PEM files.
