@@ -1,15 +1,11 @@
 //! One fixed address in front of a primary with replicas.
 
-use std::process::Stdio;
-
 use redquorum::Incident;
-use tempfile::NamedTempFile;
-use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
 use crate::SECOND;
+use crate::haproxy::Haproxy;
 use crate::sentinel::fail_over;
-use crate::support::port::free_port;
 use crate::support::program::Program;
 use crate::support::proxy::Proxy;
 use crate::support::sentinels::Group;
@@ -103,62 +99,6 @@ async fn s24_a_lock_that_changes_hands_during_a_failover_is_kept_and_waited_for(
     second.release().await.unwrap();
 }
 
-/// haproxy, which sends new connections to each server that says `role:master`.
-pub struct Haproxy {
-    pub url: String,
-    _process: Child,
-    _config: NamedTempFile,
-}
-
-impl Haproxy {
-    /// Uses the health check that the manual advises.
-    pub fn advised(servers: &[Server]) -> Self {
-        let page = include_str!("../../../docs/operations.md");
-        let (_, check) = page.split_once("```haproxy\n").unwrap();
-        let (check, _) = check.split_once("```").unwrap();
-        Self::start(servers, check)
-    }
-
-    /// Still leads to a primary 5 s after its demotion, because three checks must time out.
-    pub fn slow(servers: &[Server]) -> Self {
-        let check = r"
-            option tcp-check
-            tcp-check send info\ replication\r\n
-            tcp-check expect string role:master
-            default-server check inter 1s";
-        Self::start(servers, check)
-    }
-
-    fn start(servers: &[Server], check: &str) -> Self {
-        let address = format!("127.0.0.1:{}", free_port());
-        let mut text = format!(
-            "listen redis\n mode tcp\n bind {address}\n timeout connect 1s\n timeout client 10m\n timeout server 10m\n \
-             {check}\n"
-        );
-        for (number, server) in servers.iter().enumerate() {
-            text += &format!(" server s{number} {}\n", server.addr());
-        }
-        let config = NamedTempFile::new().unwrap();
-        std::fs::write(&config, text).unwrap();
-        // Debian installs it outside of an ordinary user's path.
-        let path = format!("{}:/usr/sbin", std::env::var("PATH").unwrap());
-        let mut haproxy = Command::new("haproxy");
-        haproxy
-            .env("PATH", path)
-            .args(["-db", "-q", "-f"])
-            .arg(config.path());
-        Self {
-            url: format!("redis://{address}"),
-            _process: haproxy
-                .stdin(Stdio::null())
-                .kill_on_drop(true)
-                .spawn()
-                .expect("haproxy is installed"),
-            _config: config,
-        }
-    }
-}
-
 /// The old primary serves its connections until Sentinel demotes it. The contender is on the new
 /// one from the start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,7 +112,7 @@ async fn long_s13_a_proxy_in_front_of_a_sentinel_group_never_makes_two_holders()
             fail_over(&group).await;
             quick.move_to(group.servers[group.primary().await].addr());
         };
-        Trial::on(&Target::masters(vec![haproxy.url.clone()]).with(lines))
+        Trial::on(&Target::masters(vec![haproxy.url()]).with(lines))
             .contender(&Target::masters(vec![quick.url()]).with(lines))
             .run(Incident::PlannedFailover, failover)
             .await

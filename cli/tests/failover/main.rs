@@ -4,8 +4,8 @@
 //! checks that there are never two holders. A `Trial` also checks that `status` has predicted
 //! whether the locks are kept. A `Maintenance` measures for how long new locks pause.
 //!
-//! The set-ups are Sentinel groups, clusters, a moving address and haproxy. CI runs one of each
-//! except haproxy.
+//! The set-ups are Sentinel groups, clusters, a moving address and haproxy. CI runs one of each;
+//! haproxy is in `make test-samples`.
 //!
 //! After a switchover, no request or new process may take over 3 s, also beside release 0.1.3. A
 //! promotion that lost one write must have the full pause, and so must a new primary whose clock is
@@ -24,6 +24,7 @@ extern crate redquorum_test_support as support;
 
 mod cluster;
 mod endpoint;
+mod haproxy;
 mod helpers;
 mod max_pause;
 mod runbook;

@@ -8,7 +8,8 @@ use tokio::time::sleep;
 use super::page::Procedure;
 use super::{ADVISED, advised_group, advised_with};
 use crate::SECOND;
-use crate::endpoint::{Haproxy, until_replication};
+use crate::endpoint::until_replication;
+use crate::haproxy::Haproxy;
 use crate::maintenance::{Maintenance, Report};
 use crate::support::program::Program;
 use crate::support::proxy::Proxy;
@@ -186,15 +187,15 @@ async fn long_s27_valkey_sentinel() {
 async fn behind_proxy(start_proxy: fn(&[Server]) -> Haproxy) -> Report {
     let group = advised_group(&Program::redis(), 2).await;
     let haproxy = start_proxy(&group.servers);
-    let target = Target::masters(vec![haproxy.url.clone()]);
+    let target = Target::masters(vec![haproxy.url()]);
     let event = switch_over(&group, Procedure::of("Redis Sentinel", &target));
     Maintenance::on(&target).run(event).await
 }
 
 /// The pause depends on how soon the proxy follows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s27_redis_sentinel_behind_a_proxy() {
+#[ignore = "needs haproxy: make test-samples"]
+async fn sample_s27_redis_sentinel_behind_haproxy() {
     let report = behind_proxy(Haproxy::advised).await;
     report.assert_pause_skipped();
     report.assert_none_lost();
