@@ -121,6 +121,22 @@ pub mod protocol {}
 #[doc = include_str!("../docs/samples/guarded_update.rs")]
 /// ```
 ///
+/// # `handshake-time.sh`
+///
+/// Measuring a server's time for one handshake:
+///
+/// ```sh
+#[doc = include_str!("../docs/samples/handshake-time.sh")]
+/// ```
+///
+/// # `haproxy.cfg`
+///
+/// haproxy in front of a primary and its replicas:
+///
+/// ```text
+#[doc = include_str!("../docs/samples/haproxy.cfg")]
+/// ```
+///
 /// # `lease.rs`
 ///
 /// A lock that is renewed until its guard is dropped:

@@ -35,6 +35,22 @@ use crate::settings::timing::SECOND_LOOK_AFTER;
 /// You also can't give a `Redlock` a pool of your own, for two reasons. A release must reach the
 /// server after the `SET` that acquired the lock, so both commands need the same connection. And
 /// extensions must go on while your pool is exhausted or your runtime is blocked.
+///
+/// # Load on the masters
+///
+/// These figures add to the manual's [running costs](crate::guide::operations#running-costs).
+///
+/// - Each master gets the commands of every lock, but only one keeps a lock's queue. All tasks of a
+///   process that wait for one lock send at most 180 commands a minute in total.
+/// - A cycle with a fencing token takes 12 commands, counting those inside scripts.
+/// - An idle process sends 144 commands a minute to each node of a cluster. Behind Sentinel, it
+///   sends 24 to the primary, and about 180 to each sentinel.
+/// - Each candidate in an election keeps asking, so let only a few processes stand for leader.
+///   `Election::watch` keeps asking too, while `Election::leader` asks once.
+/// - In a master's memory, a lock takes about 300 bytes, a job's marker 210, and a counter for
+///   fencing tokens 200.
+///
+/// In the repository, `cargo bench -p redquorum-benches --bench costs` counts the commands.
 #[doc(alias("LockManager", "pool"))]
 #[derive(Clone)]
 pub struct Redlock {

@@ -20,6 +20,7 @@ mod basic;
 mod by_name;
 mod checkout;
 mod fencing;
+mod handshake_time;
 mod helpers;
 mod hosts;
 mod interrupted;

@@ -60,6 +60,12 @@ impl Builder {
     /// The client asks the sentinels every second, and uses the same login for the sentinels that
     /// it has learned of.
     ///
+    /// If the sentinels announce host names, make the servers announce host names too. Otherwise a
+    /// sentinel can list a server twice, and make that server a replica of itself.
+    ///
+    /// If you set `min-replicas-to-write`, run two replicas. If your only replica is promoted, it
+    /// has no replica of its own, and refuses writes until the old primary is back.
+    ///
     /// ```
     /// use redquorum::Redlock;
     ///
