@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-root test-long build-hosts test-hosts check-install interop tls model mutants simulate simulate-fleet chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-recovery bench-core bench-instructions bench-life ci
+.PHONY: help demo test test-root test-long build-hosts test-hosts test-samples check-install interop tls model mutants simulate simulate-fleet chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-recovery bench-core bench-instructions bench-life ci
 
 # Where scripts/need links Valkey under Redis's names, on a machine without Redis.
 export PATH := $(PATH):$(CURDIR)/target/valkey
@@ -120,6 +120,10 @@ test-hosts: build-hosts ## Build the host applications, and run them on local ma
 	$(if $(filter-out telemetry,$(or $(HOSTS),all)),scripts/test-matching --test examples -- --ignored --skip=::timed:: $(or $(HOSTS:%=hosts::%),hosts::))
 	$(if $(filter pool,$(or $(HOSTS),pool)),scripts/test-matching --test examples -- --ignored hosts::pool::timed::)
 	$(if $(filter telemetry,$(or $(HOSTS),telemetry)),scripts/test-matching --test examples -- --ignored --test-threads=1 hosts::telemetry::)
+
+test-samples: ## Run the manual's samples beside PostgreSQL, MariaDB, haproxy and systemd
+	@scripts/need redis-server cc openssl postgres mariadbd haproxy systemd-analyze
+	scripts/test-matching --test examples --test failover --test commands -- --ignored --test-threads=1 ::sample_
 
 check-install: ## Install the last commit from a git URL and from its packages, and take locks; QUICK=1 for debug builds
 	QUICK=$(QUICK) scripts/check-install
