@@ -73,15 +73,14 @@ impl Claim {
                 place.prepare_release(!sent.takes.refused().is_empty())
                     || !Arc::ptr_eq(masters, &self.masters)
             }
-            // A fair task keeps this process's place in the queue, and its join wakes the first.
-            (None, _) if self.token().is_shared() && keeps_order() => false,
             // This process may still be in the semaphore's queue. It would offer the permit to
             // itself, and fail again at once.
             (None, Some(Refusal::NoQuorum)) => permits::parse_key(&self.key).is_none(),
             // The holder wakes the waiters. But a refused read lock may have been the last key on a
             // master.
-            (None, Some(Refusal::Taken)) => self.token().is_shared(),
-            (None, _) => true,
+            (None, Some(Refusal::Taken)) => self.token().is_shared() && !keeps_order(),
+            // A fair task keeps this process's place in the queue, and its join wakes the first.
+            (None, _) => !keeps_order(),
         };
         let action = match pending.keep_for {
             Some(min_hold) => Action::KeepFor(min_hold),
