@@ -184,4 +184,12 @@ pub mod protocol {}
 /// ```
 #[doc = include_str!("../docs/samples/ports/unstoppable.rs")]
 /// ```
+///
+/// # `worker.service`
+///
+/// A systemd unit for a daemon under `redquorum run`:
+///
+/// ```ini
+#[doc = include_str!("../docs/samples/worker.service")]
+/// ```
 pub mod samples {}
