@@ -309,6 +309,10 @@ async fn ssl_cert_file_names_an_authority_for_urls_but_not_beside_those_of_mozil
 #[tokio::test]
 async fn the_crypto_provider_of_the_program_is_used() {
     if let Some(master) = process::argument::<String>() {
+        #[allow(
+            deprecated,
+            reason = "the feature `tls-rustls` brings only this provider"
+        )]
         let mut own = rustls::crypto::ring::default_provider();
         let suites = &mut own.cipher_suites;
         suites.retain(|suite| suite.suite() == rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
