@@ -118,7 +118,7 @@ impl PartialLocks<'_> {
                         Some(pause) => pause,
                         None => match undecided.verdict(lock, &mut error, progress).await {
                             Verdict::Undecided => {
-                                undecided.jittered_backoff(lock, &error, progress)
+                                undecided.delay_before_repeat(lock, &error, progress)
                             }
                             _ => return Err((index, error.into())),
                         },

@@ -195,7 +195,7 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         // 2. Back off, wait in the queues, or give up.
         let (trigger, _slot) = match (verdict, &*refused) {
             (Verdict::Undecided, Some(error)) => {
-                sleep(undecided.jittered_backoff(contender, error, progress)).await;
+                sleep(undecided.delay_before_repeat(contender, error, progress)).await;
                 (Trigger::First, None)
             }
             // The caller releases the request's other locks. If the masters are away, `restart.rs`

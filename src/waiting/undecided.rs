@@ -103,7 +103,7 @@ impl UndecidedRetries {
     /// Its range is at least twice the time that a split vote took, because rivals that retry within
     /// one round trip of each other would split the votes again. But the range never exceeds a
     /// quarter of the time for retries.
-    pub(crate) fn jittered_backoff(
+    pub(crate) fn delay_before_repeat(
         &mut self,
         contender: &impl Contender,
         refused: &LockError,
