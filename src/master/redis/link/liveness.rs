@@ -1,6 +1,6 @@
 //! Decides whether a link is alive, which commands it takes, and when it dials.
 //!
-//! Callers report facts as [`Event`]s, and there is no I/O: `dialling.rs` waits for the next
+//! Callers report facts as [`Event`]s, and there is no I/O: `reconnect.rs` waits for the next
 //! [timeout](Liveness::timeout), then calls [`Liveness::tick`]. Whoever waits for a reply decides when
 //! it is overdue, and `route/budget.rs` may defer a dial. The periodic checks of an open connection
 //! have their own times, in `upkeep.rs` and `replicas/`.

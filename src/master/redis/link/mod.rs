@@ -1,6 +1,6 @@
 //! A *link* is the client's side of one master, and outlives that master's connections. Rounds put
 //! commands into the link's queue (`commands.rs`), and a task writes them out (`sender.rs`). The
-//! task in `supervisor.rs` opens connections (`dialling.rs`, `handshake.rs`) and watches them
+//! task in `supervisor.rs` opens connections (`reconnect.rs`, `handshake.rs`) and watches them
 //! (`upkeep.rs`, `silence.rs`, `address.rs`). The state machine in `liveness.rs` decides when to
 //! *dial*, which means to open a connection. A *trial* is a dial made beside an open connection.
 //!
@@ -12,7 +12,7 @@
 //! |---|---|
 //! | Dial late: a connection gets a trial only after half a second of silence, or 2.5 s if no round needs it. | `liveness.rs` |
 //! | Make before break: a trial replaces the old connection only if that stays silent. A refused trial changes nothing. | the same |
-//! | Never abandon a handshake that the server may be working on. | `route/dial.rs` |
+//! | Never abandon a handshake that the server may be working on. | `route/dial_attempt.rs` |
 //! | All dials of a `Redlock` to one server share a budget, which backs off after each wasted handshake. Trials of a new login back off separately. | `route/budget.rs` |
 //! | Hold attempts back by the age of the oldest unanswered command. | `src/waiting/admission.rs` for requests that can wait; `Liveness::admit` for the others |
 //!
@@ -29,11 +29,11 @@
 mod address;
 pub(super) mod backlog;
 mod commands;
-mod dialling;
 mod handshake;
 mod liveness;
 mod parked;
 mod probe;
+mod reconnect;
 mod replicas;
 mod sender;
 mod silence;

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use super::budget::{Budget, Outcome, Priority};
 use super::credentials::{CredentialSources, Login, Logins};
 use super::crypto::CryptoSetup;
-use super::dial::{Dial, watch_tcp};
+use super::dial_attempt::{Dial, watch_tcp};
 use super::endpoint::{Endpoint, with_address};
 use super::files::FileError;
 use super::first_contact;

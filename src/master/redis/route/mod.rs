@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `mod.rs` | a master as configured: at a fixed address, behind sentinels, or a slot of a cluster |
 //! | `discovery/`, `node.rs`, `peers.rs`, `cluster.rs` | asking sentinels or cluster nodes for the current primary |
-//! | `dialer.rs`, `dial.rs`, `endpoint.rs`, `resolver.rs` | opening a connection to any server |
+//! | `dialer.rs`, `dial_attempt.rs`, `endpoint.rs`, `resolver.rs` | opening a connection to any server |
 //! | `url.rs`, `pasted.rs`, `first_contact.rs` | parsing URLs, and explaining mistakes in them |
 //! | `budget.rs`, `timeouts.rs` | how often a server may be dialled, and how long a dial may take |
 //! | `credentials.rs`, `files.rs` | passwords and tokens, and the files that hold secrets |
@@ -14,7 +14,7 @@ mod budget;
 mod cluster;
 mod credentials;
 mod crypto;
-mod dial;
+mod dial_attempt;
 mod dialer;
 mod discovery;
 mod endpoint;
@@ -39,7 +39,7 @@ pub(crate) use self::cluster::SlotMap;
 pub(crate) use self::credentials::CredentialSources;
 pub(crate) use self::credentials::Login;
 pub use self::credentials::{Credentials, CredentialsRequest};
-pub(crate) use self::dial::Dial;
+pub(crate) use self::dial_attempt::Dial;
 pub(crate) use self::dialer::{Dialer, Dialled, Pushes, change_login};
 pub(crate) use self::discovery::Discovery;
 use self::discovery::DiscoveryGroup;
