@@ -31,10 +31,10 @@ use crate::format::token::ClientName;
 use crate::master::{ConnectionOwner, Fault, Listener, Master, Need, Opener};
 #[cfg(feature = "metrics")]
 use crate::metrics::{self, Sample, Sampled};
-use crate::runtime::active::ActiveRequests;
 use crate::runtime::activity::Activity;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
+use crate::runtime::crowd::ActiveRequests;
 use crate::runtime::gate::Gate;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};

@@ -18,10 +18,10 @@
 //! callback for the command's events is called in place, and only stores them. A link's supervisor,
 //! the scheduler and the threads' runtimes all go on after a panic.
 
-pub(crate) mod active;
 pub(crate) mod activity;
 pub(crate) mod background;
 pub(crate) mod clock;
+pub(crate) mod crowd;
 pub(crate) mod ending;
 pub(crate) mod flush;
 pub(crate) mod gate;

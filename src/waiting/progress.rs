@@ -21,7 +21,7 @@ use crate::core::Ttl;
 use crate::error::{LockError, as_text};
 use crate::master::Fault;
 use crate::round::claim::Claim;
-use crate::runtime::active::Active;
+use crate::runtime::crowd::Active;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
