@@ -15,6 +15,9 @@ use crate::runtime::per_process::{Inherited, PerProcess};
 use crate::runtime::rounded::Rounded;
 use crate::settings::timing::INCIDENT_ENDS_AFTER;
 
+/// Users' log filters may name this target, so it does not follow the module's path.
+const TARGET: &str = "redquorum::master::redis::server_info::log";
+
 pub(crate) struct MasterLog {
     master: Arc<str>,
     on_warning: WarningCallback,
@@ -90,6 +93,7 @@ impl MasterLog {
             let master = &self.master;
             log!(
                 WARN,
+                target: TARGET,
                 master = text(master),
                 topic = text(topic),
                 "{warning}"
@@ -108,6 +112,7 @@ impl MasterLog {
         if is_first {
             log!(
                 INFO,
+                target: TARGET,
                 master = text(&self.master),
                 "it can't wake this process when a lock is released: waiting by backoff alone"
             );
@@ -145,6 +150,7 @@ impl VoteLog<'_> {
         match change {
             Some(VoteChange::Lost) => log!(
                 WARN,
+                target: TARGET,
                 master = text(master),
                 fault = fault.map(text),
                 "the master has no vote"
@@ -152,6 +158,7 @@ impl VoteLog<'_> {
             // On a new server, this is the first line that a user sees.
             Some(VoteChange::Quarantine(remaining)) => log!(
                 WARN,
+                target: TARGET,
                 master = text(master),
                 "the server has just started or taken over, so it grants no locks for {}; in a test, and only there, add ?restart_quarantine=false to its URL",
                 Rounded(remaining)
@@ -163,6 +170,7 @@ impl VoteLog<'_> {
                 if !was_logged {
                     log!(
                         WARN,
+                        target: TARGET,
                         master = text(master),
                         fault = fault.map(text),
                         "a first master is back, but may not vote yet"
@@ -173,6 +181,7 @@ impl VoteLog<'_> {
                 is_quarantine_logged.store(false, Relaxed);
                 log!(
                     INFO,
+                    target: TARGET,
                     master = text(master),
                     "the master votes again, and has done so for {}",
                     Rounded(INCIDENT_ENDS_AFTER)
