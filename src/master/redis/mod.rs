@@ -7,7 +7,7 @@
 //! | `query/` | reads locks, lists connections, and checks health |
 //! | `link/` | one master across reconnections: its command queue, and the tasks that connect, send, watch the connection and retry releases |
 //! | `session/` | one open connection: whether it may vote, and how commands are encoded and their replies delivered |
-//! | `server_info/` | what all connections to a master share: which server it is, since when it has had its data, and what was logged about it |
+//! | `voter/` | when a master may vote. All its connections share which server it is, since when that has had its data, and what was logged about it |
 //! | `route/` | URLs, discovery, TLS, credentials: everything up to an authenticated connection |
 //! | `wire/` | the raw connection; commands, scripts, replies and errors, and the permissions that commands need |
 
@@ -15,8 +15,8 @@ mod link;
 mod network;
 mod query;
 mod route;
-mod server_info;
 mod session;
+mod voter;
 mod wire;
 
 use std::sync::Arc;

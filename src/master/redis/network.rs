@@ -8,7 +8,7 @@ use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::route::{
     CredentialSources, Dialer, Discovery, FileError, Route, TlsFiles,
 };
-use crate::master::redis::server_info::MasterInfo;
+use crate::master::redis::voter::MasterInfo;
 use crate::master::{ConnectionOwner, Eligibility, Master};
 use crate::settings::shared::ConnectionName;
 

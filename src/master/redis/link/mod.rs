@@ -58,8 +58,8 @@ use self::probe::LatestProbe;
 use crate::core::{Moment, Term};
 use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::route::{Dialer, Discovery, Route};
-use crate::master::redis::server_info::MasterInfo;
 use crate::master::redis::session::{Cause, QueuedCommand, Session};
+use crate::master::redis::voter::MasterInfo;
 use crate::master::{
     ConnectionId, ConnectionOwner, Diagnosis, Fault, Need, RecentReleases, UnconfirmedReleases,
 };

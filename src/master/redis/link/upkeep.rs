@@ -19,7 +19,7 @@ use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::settings::timing::{CONFIRM_INTERVAL, INFO_POLL_INTERVAL, REDIAL_SILENT_AFTER};
 
-/// How many times to retry storing the key that dates a new primary (`server_info/stamp.rs`). The
+/// How many times to retry storing the key that dates a new primary (`voter/stamp.rs`). The
 /// primary may refuse writes until a replica has synced. An ACL may refuse the key forever.
 const STAMP_RETRIES: u32 = 12;
 

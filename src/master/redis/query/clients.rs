@@ -7,7 +7,7 @@ use super::host_name::leads_to_unrelated_servers;
 use crate::master::Fault;
 use crate::master::read::{ClientList, ListedConnection};
 use crate::master::redis::link::Link;
-use crate::master::redis::server_info::UNRELATED_SERVERS_WARNING;
+use crate::master::redis::voter::UNRELATED_SERVERS_WARNING;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::settings::shared::ConnectionName;

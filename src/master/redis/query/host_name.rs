@@ -9,8 +9,8 @@ use tokio::time::timeout;
 
 use crate::master::redis::link::Link;
 use crate::master::redis::route::Dial;
-use crate::master::redis::server_info::Info;
 use crate::master::redis::session::Session;
+use crate::master::redis::voter::Info;
 use crate::master::redis::wire::connection::Connection;
 use crate::settings::timing::SINGLE_TRY_TIMEOUT;
 

@@ -8,8 +8,8 @@ use tokio::time::timeout;
 
 use crate::master::redis::link::Link;
 use crate::master::redis::route::SlotMap;
-use crate::master::redis::server_info::{Info, expiry_warning};
 use crate::master::redis::session::Session;
+use crate::master::redis::voter::{Info, expiry_warning};
 use crate::master::{ClusterSetup, Persistence, Setup, Topic};
 
 const SINGLE_SHARD_WARNING: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \

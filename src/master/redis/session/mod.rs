@@ -25,7 +25,7 @@ use self::denied_queues::DeniedQueues;
 use crate::core::{Moment, Term, Ttl};
 use crate::format::key;
 use crate::master::redis::route::Endpoint;
-use crate::master::redis::server_info::{MasterInfo, ServerStatus};
+use crate::master::redis::voter::{MasterInfo, ServerStatus};
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::faults;
 use crate::master::redis::wire::permissions;

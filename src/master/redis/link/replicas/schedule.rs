@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::master::redis::server_info::Replicas;
+use crate::master::redis::voter::Replicas;
 use crate::settings::timing::{
     ADDRESS_CHECK_AFTER_HANG_WITHIN, ADDRESS_CHECK_SPREAD, CONFIRM_INTERVAL, REDIAL_SILENT_AFTER,
     REPLICA_SILENT_AFTER,
