@@ -97,12 +97,19 @@ enum Command {
     #[command(after_long_help = help::of_status())]
     Status(status::Status),
     /// Show who holds a lock or its permits, and the markers of its --once and --once-per runs.
+    ///
+    /// Like `unlock`, it scans the masters for markers, which can take many seconds in a large
+    /// database.
     #[command(after_long_help = help::WHO)]
     Who(locks::Who),
     /// List the locks that are held.
     ///
     /// Uses SCAN. Other keys, including the locks of other libraries, are not shown. The markers of
     /// --once and --once-per runs are counted by job.
+    ///
+    /// A key that exists on too few masters to make a quorum is a `leftover`. If leftovers leave no
+    /// quorum of masters free, they block the lock although nobody holds it. `list` and `who` then
+    /// show them, and `unlock` removes them. These commands ignore other leftovers.
     #[command(after_long_help = help::LIST)]
     List(locks::List),
     /// Remove a lock's holders or its minimum hold, and wake the next waiter.

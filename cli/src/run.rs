@@ -45,6 +45,8 @@ pub struct Run {
     /// That wait lasts for --wait, by default 15s, or longer for a failover or for the quarantine
     /// after a restart. Then the command exits with 69. In contrast, --wait 0s gives up at once in
     /// an outage too.
+    ///
+    /// This option overrides wait = "0s" and retry-attempts = 1 in the config file.
     #[arg(long, short, aliases = ["nb", "nonblocking"])]
     nonblock: bool,
     /// Exit with N wherever the command itself would exit with 75.
@@ -114,6 +116,15 @@ pub struct Run {
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments. For a command line, write: -- sh -c 'a && b'
+    ///
+    /// With --once, --once-per or --min-hold, the program must exist and be executable before the
+    /// lock is taken. That check can't foresee other failures, such as a missing shared library, so
+    /// those count as failed runs.
+    ///
+    /// In a pipeline or in $(…), the job gets the terminal when its program first reads from it, and
+    /// keeps it until the job ends. So no other command of that pipeline may prompt meanwhile. A
+    /// prompt behind `timeout --foreground` hangs there, and in $(…) a prompt fails unless the
+    /// terminal is in line mode.
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     program: Vec<OsString>,
 }

@@ -59,7 +59,8 @@ pub struct OnceFlags {
     /// in an init container.
     ///
     /// Every host must use --until-success. A run without it is recorded before it starts, and may
-    /// still be running or have failed, so its record gives 75 and an error.
+    /// still be running or have failed, so its record gives 75 and an error. So does a record that
+    /// the library has written.
     #[arg(long, value_name = "N", requires = "until_success", conflicts_with_all = CONFLICTING_FLAGS)]
     pub done_exit_code: Option<u8>,
 }
