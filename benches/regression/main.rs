@@ -2,6 +2,14 @@
 //! `client.rs`. `busy.rs` has the rows in which several processes want one lock.
 //!
 //! `make bench-regression`. Single rows, quickly: `make bench-regression ARGS="hung --turns 5"`
+//!
+//! With 21 turns, the machine's noise spreads the ratios by about 10 %. For a closer comparison,
+//! use many short turns, such as 151 of 40 ms.
+//!
+//! In the rows `hangs-*`, processes take turns with a lock while each of five masters hangs for
+//! 1.2 s. That lengthens the longest wait by at most 0.14 s with 4 processes, and 0.40 s with 64.
+//! These rows' bars are not ratios, so if `--check` fails there on a slow machine, compare the two
+//! versions' figures.
 
 mod busy;
 

@@ -36,6 +36,12 @@ use crate::settings::timing::SECOND_LOOK_AFTER;
 /// server after the `SET` that acquired the lock, so both commands need the same connection. And
 /// extensions must go on while your pool is exhausted or your runtime is blocked.
 ///
+/// # Memory in an outage
+///
+/// If the only server hangs for 3 minutes, the heap grows by 2 MB at 20 requests a second, and by
+/// just under 20 MB at 500. Most of that is the requests that wait. A new lock comes within 0.5 s
+/// of the server's return. The repository's benchmark `outage` measures this.
+///
 /// # Load on the masters
 ///
 /// These figures add to the manual's [running costs](crate::guide::operations#running-costs).
@@ -49,6 +55,13 @@ use crate::settings::timing::SECOND_LOOK_AFTER;
 ///   `Election::watch` keeps asking too, while `Election::leader` asks once.
 /// - In a master's memory, a lock takes about 300 bytes, a job's marker 210, and a counter for
 ///   fencing tokens 200.
+///
+/// | one master without replicas | commands sent | with those inside scripts |
+/// |---|---|---|
+/// | watching an election adds | 240 a minute | 720 |
+/// | three processes that campaign for leader, in all | 228 a minute | 1 200 |
+/// | a run of `once` that ends within 10 ms | 5 | 9 |
+/// | a section of 300 ms, if four processes take turns | 10 | 41 |
 ///
 /// In the repository, `cargo bench -p redquorum-benches --bench costs` counts the commands.
 #[doc(alias("LockManager", "pool"))]
@@ -151,6 +164,9 @@ impl Redlock {
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// In the repository's benchmark `contention`, the wait for 2 to 200 busy resources is 0.80 to
+    /// 1.14 times the wait for acquiring them one by one.
     #[doc(alias = "multilock")]
     pub fn lock_all<R: AsRef<[u8]>>(
         &self,

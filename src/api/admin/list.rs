@@ -33,6 +33,20 @@ impl Redlock {
     /// The result is meant for people to read, and is not a snapshot: a lock that changes hands
     /// during the call may be missing.
     ///
+    /// # Time
+    ///
+    /// These times are from the repository's benchmark `listing`, on the [manual's
+    /// machine](crate::guide::benchmarks):
+    ///
+    /// | 100 locks without a key prefix, beside | `list` | longest command in `SLOWLOG` |
+    /// |---|---|---|
+    /// | 100 000 keys | 1.7 s | 3.4 ms |
+    /// | a million keys | 19 s | 3.7 ms |
+    /// | 500 values of 1 MB | 16 ms | 1.5 ms |
+    /// | a set and a sorted set of 300 000 members | 5 ms | 1.9 ms |
+    ///
+    /// Keys outside the key prefix are not read, and take only 0.07 times as long.
+    ///
     /// # Errors
     ///
     /// [`AdminError`] if no quorum answers. A master has two seconds for each command.
