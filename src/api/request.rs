@@ -372,6 +372,9 @@ impl<K: Kind> Request<K> {
     /// The library's own thread sends the extensions. So the lock is kept while the caller's
     /// runtime is idle, or a section blocks its thread.
     ///
+    /// **Give an auto-extended lock a TTL of at least 2 s**, and more on distant servers. A shorter
+    /// lease can end while the client replaces a connection that has died silently.
+    ///
     /// A [section](Self::run) is always auto-extended, so you need this option only for a guard. A
     /// guard does not stop your work when the lock is lost, so watch for the loss:
     ///
