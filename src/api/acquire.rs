@@ -176,7 +176,8 @@ impl<K: Kind> Request<K> {
     ///
     /// # Errors
     ///
-    /// As for the [request](Self), but never `WaitedTooLong`.
+    /// As for the [request](Self), but never `WaitedTooLong`. A request with a wait of
+    /// `Duration::ZERO` differs in this: it wraps its error in `WaitedTooLong`.
     ///
     /// # Cancel safety
     ///
@@ -283,7 +284,8 @@ impl<K: Kind> Request<K> {
     /// }
     /// ```
     ///
-    /// If the caller's future was dropped, the section's value is discarded without a log line.
+    /// If the caller's future was dropped, the section's value is discarded without a log line. If
+    /// the section panics, the call passes the panic on to its caller, unlike `tokio::spawn`.
     ///
     /// # Errors
     ///
