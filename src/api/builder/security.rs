@@ -65,6 +65,9 @@ impl Builder {
     /// The file is read again every second, and when a server refuses the password.
     /// [`build`](Self::build) fails if the file is unusable.
     ///
+    /// To rotate a password without an outage, first add the new one on the servers, then write it
+    /// into the clients' files, and finally remove the old one from the servers.
+    ///
     /// ```no_run
     /// let redlock = redquorum::Redlock::builder()
     ///     .masters(["redis://app@10.0.0.1"])
