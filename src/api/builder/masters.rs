@@ -10,7 +10,7 @@ impl Builder {
     /// (which needs a `tls-…` feature of this crate), or `redis+unix:///path`. The masters must be
     /// independent: no master may be a replica of another, and no server may appear twice. The
     /// order doesn't matter. A string may hold several URLs, separated by commas, semicolons or
-    /// white space.
+    /// white space. Don't split such a string yourself, because a password may contain a comma.
     ///
     /// ```no_run
     /// # async fn doc() -> anyhow::Result<()> {
@@ -93,6 +93,9 @@ impl Builder {
     /// is safe with any number of shards. If the slots are on different shards, locks are granted
     /// even while one shard fails over. Otherwise [`Redlock::masters`](crate::Redlock::masters)
     /// names the slots to move.
+    ///
+    /// Each key gets a [hash tag](crate::guide::specification#keys) before it. So a program that uses
+    /// the lock's name as its key, such as a hand-written lock, does not see these locks.
     ///
     /// In `nodes`, list nodes of one cluster only, because the client uses the cluster of whichever
     /// node answers first. With TLS behind NAT or port forwarding, set `cluster-announce-tls-port`
