@@ -145,6 +145,14 @@ pub mod protocol {}
 #[doc = include_str!("../docs/samples/ports/lease.rs")]
 /// ```
 ///
+/// # `own_server.rs`
+///
+/// A test that starts its own server:
+///
+/// ```ignore
+#[doc = include_str!("../examples/own_server.rs")]
+/// ```
+///
 /// # `stock.sql`
 ///
 /// A table that refuses outdated tokens:
