@@ -14,17 +14,12 @@
 # that slow with TLS, because each command needs a new handshake.
 #
 # If the sentinel knows a replica by another name than the replica announces, the script first sends
-# it SENTINEL RESET, and waits some seconds until it has found the group again.
+# it SENTINEL RESET, and waits some seconds until it has found the group again. After a server has
+# rejoined as a replica, it waits for up to 15 s until all sentinels know that.
 #
 # While it changes the roles, it ignores Ctrl-C and SIGTERM. After a SIGKILL, the pause ends within
 # 3 s, and the sentinels may carry out a plain failover. Then use CONFIG SET and CONFIG REWRITE to
 # restore repl-ping-replica-period on the old primary, which the script raises during the pause.
-#
-# In 30 runs at random moments, none had the full pause, lost a lock or repeated a job. In every
-# second run, a replica lagged by 0.3 s. That was Redis 7.0 with two replicas on loopback and two
-# cores, under 20 requests a second:
-#
-#     cargo test --test failover thirty -- --ignored --nocapture
 #
 # Exit status: 0 done, 1 refused, 2 the failover was requested and the group needs a look.
 set -uo pipefail
@@ -105,6 +100,14 @@ has_alias() {
     return 1
 }
 
+# A sentinel that still takes a replica for a primary would demote it again after its promotion.
+know_the_roles() {
+    for peer in "$sentinel" $(peers); do
+        roles=$(watcher "$peer" SENTINEL REPLICAS "$group" | field 'flags|role-reported' | paste -d: - -)
+        [[ $roles != *slave:master* ]] || return 1
+    done
+}
+
 has_found_all() { [[ $(peers | wc -l) == "$peer_count" ]] && is_healthy "$old"; }
 
 # The sentinel may promote any of the replicas, so all need the last write.
@@ -132,6 +135,8 @@ trap 'fail 1 "interrupted: nothing was changed"' HUP INT TERM
 ((BASH_VERSINFO[0] >= 5)) || fail 1 "this script needs bash 5"
 old=$(primary) || fail 1 "can't ask $sentinel: check the arguments and SENTINEL_PASSWORD"
 [[ -n $old ]] || fail 1 "$sentinel knows no such group"
+within 15000 know_the_roles 2>/dev/null ||
+    fail 1 "nothing was changed: a sentinel takes a replica for a primary: see their logs"
 is_healthy "$old" || fail 1 "nothing was changed: check the logins, and repair the group"
 # A sentinel soon lists such a replica twice, and after promoting it would make it follow itself.
 if has_alias; then

@@ -401,3 +401,29 @@ async fn long_s27_thirty_switchovers_at_random_moments_are_no_outage() {
     let primary = &group.servers[group.primary().await];
     assert_eq!(primary.ask::<usize>("GET last-writes").await, RUNS);
 }
+
+/// A sentinel reads a replica's role every 10 s. Until then, it would demote that replica again.
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_it_waits_until_all_sentinels_know_that_a_former_primary_is_a_replica() {
+    let group = healthy_group().await;
+    let primary = group.primary().await;
+    let rejoining = &group.servers[(primary + 1) % group.servers.len()];
+    let other = &group.sentinels[1];
+    let query = format!("SENTINEL REPLICAS {GROUP}");
+    rejoining.run("REPLICAOF NO ONE").await;
+    eventually("the other sentinel sees a second primary", async || {
+        let replicas: Vec<Vec<String>> = other.ask(&query).await;
+        replicas.concat().concat().contains("role-reportedmaster")
+    })
+    .await;
+    rejoining.replicate(&group.servers[primary]).await;
+
+    let seen = NamedTempFile::new().unwrap();
+    let (port, path) = (other.addr().port(), seen.path().display());
+    let action = format!("redis-cli -p {port} {query} >'{path}'");
+    let ran = run(&group, &[("STEP", "CLIENT PAUSE"), ("ACTION", &action)]).await;
+    let seen = fs::read_to_string(seen).unwrap();
+    assert_eq!(seen.matches("role-reported\nslave").count(), 2, "{ran:?}");
+    ran.assert_done();
+}
