@@ -46,6 +46,9 @@ use crate::settings::InvalidTime;
 pub enum LockError {
     /// A quorum of masters could be reached, but other clients hold the lock on too many masters.
     /// Wait for the lock, or try again later.
+    ///
+    /// The message says when the holder's key expires if the client has just read the key. For
+    /// requests that don't wait, it does so about once a second.
     #[error("{resource:?} is held by {}", describe_holder(holder.as_deref(), report))]
     Taken {
         /// The resource, as text.

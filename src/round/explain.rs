@@ -191,11 +191,11 @@ pub(crate) async fn explain(
     error
 }
 
-/// When the last holder's key expires on a quorum, in whole seconds, rounded up. `None` if no token
+/// When the last copy of a holder's key expires, in whole seconds, rounded up. `None` if no token
 /// is on a quorum of the masters that were read, or if it lasts for over 18 hours.
 fn seconds_to_expiry(reading: &Reading<'_>) -> Option<NonZeroU16> {
     let view = reading.views().next()?;
-    let remaining = view.holders().map(Copies::remaining).max()?;
+    let remaining = view.holders().map(Copies::longest).max()?;
     NonZeroU16::new(remaining.as_millis().div_ceil(1000).try_into().ok()?)
 }
 

@@ -214,6 +214,11 @@ impl Copies<'_> {
         self.quorum.is_met_by(self.count() + others)
     }
 
+    /// The time until the last copy expires.
+    pub(crate) fn longest(&self) -> Duration {
+        self.times[self.count() - 1]
+    }
+
     /// How long a quorum still has the token. Without a quorum, the time until the first copy
     /// expires.
     pub(crate) fn remaining(&self) -> Duration {

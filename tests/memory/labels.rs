@@ -125,3 +125,14 @@ async fn a_refusal_says_when_the_key_expires() {
         "its key expires in 5 s unless it is extended; gave up after 3 s"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn copies_that_have_missed_an_extension_do_not_shorten_the_stated_expiry() {
+    let masters = masters::<5>();
+    let held = hold(&masters, ms(60_000)).await;
+    for master in &masters[..2] {
+        master.set(KEY, held.token(), Some(ms(8_000)));
+    }
+    let error = redlock(&masters).lock(KEY).try_once().await.unwrap_err();
+    assert_contains!(error.to_string(), "its key expires in 60 s");
+}
