@@ -124,17 +124,22 @@ pub(super) fn restart_quarantine(
     Route::check_quarantines_agree(routes())?;
     let in_urls = routes().find_map(|route| route.restart_quarantine);
     let is_on = chosen.max(in_urls).unwrap_or(true);
-    if in_urls == Some(false) {
-        let warning = if is_on {
+    let warning = match (chosen, in_urls) {
+        (Some(true), Some(false)) => {
             "ignoring restart_quarantine=false in the URL, because the configuration turns the quarantine on"
-        } else {
+        }
+        (Some(false), Some(true)) => {
+            "the quarantine stays on, because the URL has restart_quarantine=true"
+        }
+        (_, Some(false)) => {
             "the URL turns the quarantine off, so a restart can give a lock two holders; outside of tests, remove restart_quarantine=false"
-        };
-        // The command-line tool's log filter selects this warning by its target.
-        log!(WARN, target: "redquorum::master::redis::url", "{}", warning);
-        // The program may fork next, and the log's thread must not hold a mutex of the subscriber then.
-        flush::block_until(log::flush());
-    }
+        }
+        _ => return Ok(is_on),
+    };
+    // The command-line tool's log filter selects this warning by its target.
+    log!(WARN, target: "redquorum::master::redis::url", "{}", warning);
+    // The program may fork next, and the log's thread must not hold a mutex of the subscriber then.
+    flush::block_until(log::flush());
     Ok(is_on)
 }
 
