@@ -55,6 +55,11 @@ impl FreePermits {
 }
 
 impl Advice {
+    /// Whether another process is first in the queue.
+    pub(crate) fn is_behind(self) -> bool {
+        matches!(self, Self::Behind(_) | Self::SleepBehind { .. })
+    }
+
     /// Reads a reply of `join.lua` or `permit/join.lua`.
     pub(super) fn parse(reply: &[i64]) -> Option<Self> {
         Some(match *reply {

@@ -209,7 +209,10 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         };
 
         // 3. Try again, unless that would take a fair request past others.
-        if progress.limits.is_fair && waiter.is_behind(place.as_ref()) {
+        if progress.limits.is_fair
+            && let Some(place) = &*place
+            && waiter.is_behind(place).await
+        {
             *refused = Box::pin(fair::refuse_out_of_turn(contender, progress)).await;
             if refused.is_some() {
                 continue;

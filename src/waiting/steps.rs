@@ -61,7 +61,7 @@ pub(super) enum Step {
 }
 
 /// How to join the queue of processes.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct JoinPlan {
     /// The masters that may keep the queue.
     pub(super) candidates: MasterSet,

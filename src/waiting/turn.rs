@@ -74,9 +74,7 @@ pub(super) async fn wait<'a>(
         .get_or_insert_with(|| Place::enter(masters, key, contender.access(), waiter.arrival).0);
     if progress.limits.is_fair {
         queued.with_queue(|queue| queue.mark_fair(queued.arrival()));
-        if waiter.arrival.is_none() {
-            waiter.begin_fair_wait(queued, progress.began);
-        }
+        waiter.count_from(progress.began);
     }
     waiter.arrival = Some(queued.arrival());
     if let Some(refusal_kind) = refusal_kind {

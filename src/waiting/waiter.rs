@@ -11,13 +11,12 @@ use tokio::time::{Instant, timeout};
 
 use super::join::Joiner;
 use super::progress::WaitProgress;
-use super::steps::{Step, StepContext, StepResult, WaiterState};
+use super::steps::{JoinPlan, Step, StepContext, StepResult, WaiterState};
 use super::{Access, Place, Trigger};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{LocalQueue, Turn};
 use crate::core::MasterSet;
 use crate::error::LockError;
-use crate::master::queue::Advice;
 use crate::master::read::{Content, Query};
 use crate::settings::timing::{POLL_INTERVAL, WAKE_REACTION};
 
@@ -36,8 +35,8 @@ pub(super) struct Waiter<'a> {
     joiner: Joiner<'a>,
     /// The request's position in the local queue, once it has had one.
     pub(super) arrival: Option<u64>,
-    /// The last reply to a join said that another process is first, or there was none yet.
-    is_behind: bool,
+    /// Whether the last reply to a join said that another process is first. `None` before any join.
+    is_behind: Option<bool>,
     /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
     is_poller: bool,
     #[cfg(feature = "metrics")]
@@ -50,22 +49,30 @@ impl<'a> Waiter<'a> {
             state: WaiterState::new(masters.every()),
             joiner: Joiner::new(masters, key, access),
             arrival: None,
-            is_behind: false,
+            is_behind: None,
             is_poller: false,
             #[cfg(feature = "metrics")]
             _waiting_gauge: crate::metrics::GaugeGuard::waiting(),
         }
     }
 
-    /// Records that a fair request, which began at `began`, has entered the local queue.
-    pub(super) fn begin_fair_wait(&mut self, place: &Place, began: Instant) {
+    /// Counts the wait from the start of the request, which then decides its place in a queue.
+    pub(super) fn count_from(&mut self, began: Instant) {
         self.joiner.began = began;
-        self.is_behind = !place.is_head();
     }
 
-    /// Whether other requests are known to be ahead, in the local queue or the master's.
-    pub(super) fn is_behind(&self, place: Option<&Place>) -> bool {
-        self.is_behind || place.is_some_and(|place| !place.is_head())
+    /// Whether other requests are ahead, in the local queue or the master's. Asks that master if the
+    /// wait was too short for a join.
+    pub(super) async fn is_behind(&mut self, place: &Place) -> bool {
+        if self.is_behind.is_none() && place.is_head() {
+            let plan = JoinPlan {
+                candidates: self.joiner.masters.every(),
+                ..JoinPlan::default()
+            };
+            let result = Box::pin(self.joiner.join(place, plan)).await;
+            return matches!(result, StepResult::Advised(advice, _) if advice.is_behind());
+        }
+        self.is_behind == Some(true) || !place.is_head()
     }
 
     /// Records which masters have refused an attempt, so that the waiter queues on one of them. The
@@ -110,11 +117,10 @@ impl<'a> Waiter<'a> {
         loop {
             match result {
                 StepResult::Advised(advice, _) => {
-                    self.is_behind =
-                        matches!(advice, Advice::Behind(_) | Advice::SleepBehind { .. });
-                    progress.record_behind(self.is_behind);
+                    self.is_behind = Some(advice.is_behind());
+                    progress.record_behind(advice.is_behind());
                 }
-                StepResult::NoQueue | StepResult::BackedOff => self.is_behind = false,
+                StepResult::NoQueue | StepResult::BackedOff => self.is_behind = Some(false),
                 _ => {}
             }
             let context = StepContext {
@@ -125,12 +131,8 @@ impl<'a> Waiter<'a> {
                 has_tried: progress.attempts() > 0,
                 is_fair: progress.limits.is_fair,
             };
-            // With limited attempts, the first is due as soon as the request knows its place.
-            if context.is_fair
-                && !context.has_tried
-                && progress.limits.has_attempt_limit()
-                && (matches!(result, StepResult::Advised(..)) || !place.is_head())
-            {
+            // With limited attempts, the first is due at once.
+            if context.is_fair && !context.has_tried && progress.limits.has_attempt_limit() {
                 return Trigger::Retry;
             }
             result = match self.state.step(self.joiner.access, result, context) {

@@ -68,3 +68,23 @@ fn p3_a_burst_on_two_runtimes_is_not_overtaken() {
     let handles = runtimes.each_ref().map(|runtime| runtime.handle().clone());
     runtimes[0].block_on(assert_burst_comes_first(1, &handles));
 }
+
+#[tokio::test]
+async fn p3_a_dead_process_in_the_queue_holds_up_no_single_attempt() {
+    let fleet = Fleet::start(1).await;
+    let queue = redquorum::core::helper_key(b"a", "queue");
+    for number in 1..=64 {
+        let join = format!(
+            "ZADD {} {number} redquorum:{number:012}",
+            queue.escape_ascii()
+        );
+        fleet[0].run(&join).await;
+    }
+    let redlock = client::connect(client::patient(fleet.builder())).await;
+    let request = redlock
+        .lock("a")
+        .fair()
+        .retry(crate::support::single_round());
+    request.await.unwrap().release().await.unwrap();
+    fleet.wait_until_queued("a", 0).await;
+}

@@ -2,7 +2,7 @@
 //! seeds make fair requests during faults; here the masters are healthy, as the promise demands.
 
 use futures::future::join_all;
-use redquorum::Wait;
+use redquorum::{Redlock, Request, Retry, Wait};
 use redquorum_test_support::kind::Kind;
 use redquorum_test_support::order::{Ledger, Style, burst, rush};
 use tokio::task::JoinSet;
@@ -138,4 +138,51 @@ fn p3_waiters_that_are_not_polled_disturb_the_order_of_no_others() {
             assert_eq!(ledger.overtakings(), [""; 0]);
         });
     }
+}
+
+/// None of these requests waits long enough to see for itself that the first process does not react.
+#[test]
+fn p3_short_fair_requests_get_a_lock_that_the_first_process_does_not_take() {
+    let shorts: [fn(Request) -> Request; 2] = [
+        |request| request.wait(ms(20)),
+        |request| request.retry(Retry::default().attempts(1)),
+    ];
+    for (masters, short) in [1, 5]
+        .into_iter()
+        .flat_map(|count| shorts.map(|short| (count, short)))
+    {
+        play(masters, async move |world| {
+            let holder = connect(world).await;
+            let _expired = holder.lock("a").fair().ttl(ms(500)).await.unwrap();
+            sleep(ms(600)).await;
+            let began = now();
+            while short(connect(world).await.lock("a").fair()).await.is_err() {
+                assert!(now() - began <= ms(400) + SETTLE);
+                sleep(ms(100)).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn p3_a_wait_below_the_round_trip_gets_a_free_lock_and_overtakes_nobody() {
+    play(1, async |world| {
+        let (here, there) = (connect(world).await, connect(world).await);
+        delay_newest(world, ms(10));
+        drop(there.lock("a").fair().wait(ms(1)).await.unwrap());
+        let ledger = Ledger::new();
+        let request = |process, redlock: &Redlock, style| {
+            ledger
+                .clone()
+                .request(process, redlock.lock("a"), style, ms(0))
+        };
+        let mut burst: JoinSet<_> = (0..200).map(|_| request(0, &here, Style::Guard)).collect();
+        while !burst.is_empty() {
+            request(1, &there, Style::ShortWait(ms(1))).await;
+            while let Some(ended) = burst.try_join_next() {
+                ended.unwrap();
+            }
+        }
+        assert_eq!(ledger.overtakings(), [""; 0]);
+    });
 }
