@@ -139,3 +139,17 @@ async fn the_warning_of_a_relative_path_changes_neither_status_nor_output() {
         assert_eq!(found, warnings, "{arguments}: {ran:?}");
     }
 }
+
+#[tokio::test]
+async fn the_self_locking_script_of_the_manual_has_one_lock_under_each_path() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let mut code = include_str!("../../../docs/cli.md").split('`');
+    let line = code.find(|code| code.starts_with(r#"[ "$REDQUORUM_LOCK""#));
+    let line = line.unwrap().replace("\\|", "|");
+    host.write("job", format!("{line}\nexec sh idle"));
+    let cron = host.start(&format!("sh {}", quoted(host.path("job"))));
+    host.pid("pid").await;
+    host.run("sh ./job").await.gave(75, "is held by");
+    host.write("stop", "");
+    assert_eq!(cron.status().await, Some(0));
+}
