@@ -14,6 +14,9 @@ use crate::time::{SECOND, ms};
 /// A fair request is not overtaken by one that was made more than this much later.
 const TOLERANCE: Duration = ms(100);
 
+/// The longest round trip in these tests.
+const LONGEST_READ: Duration = ms(30);
+
 /// How a request is made.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Style {
@@ -95,8 +98,7 @@ impl Ledger {
     /// Makes a request with the default wait, and holds the lock for `section`.
     pub async fn request(self, process: usize, request: Request, style: Style, section: Duration) {
         let asked = self.began.elapsed();
-        let record = |was_served| {
-            let ended = self.began.elapsed();
+        let record = |ended, was_served| {
             self.records.lock().unwrap().push(Record {
                 process,
                 style,
@@ -106,7 +108,7 @@ impl Ledger {
             });
         };
         let work = async {
-            record(true);
+            record(self.began.elapsed(), true);
             if !section.is_zero() {
                 sleep(section).await;
             }
@@ -119,7 +121,10 @@ impl Ledger {
             Some(Err(error)) if !error.is_busy() || !style.may_give_up() => {
                 panic!("{style:?} of process {process}, made at {asked:?}: {error}")
             }
-            _ => record(false),
+            // The request has left the queue before it read the key for its error.
+            Some(Err(LockError::WaitedTooLong { waited, .. })) => record(asked + waited, false),
+            Some(Err(_)) => record(self.began.elapsed().saturating_sub(LONGEST_READ), false),
+            None => record(self.began.elapsed(), false),
         }
     }
 
