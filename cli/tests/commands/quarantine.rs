@@ -82,5 +82,5 @@ async fn the_url_turns_the_quarantine_off_unless_the_config_file_turns_it_on() {
         .gave(69, "in quarantine");
 
     let misspelt = format!("redquorum status --masters '{url}e'");
-    host.run(&misspelt).await.gave(64, "neither true nor false");
+    host.run(&misspelt).await.gave(65, "neither true nor false");
 }
