@@ -1,5 +1,6 @@
 //! P5's limits on the dials of one client, for each set of its connections and each server.
 
+use std::mem;
 use std::time::Duration;
 
 use super::{Connection, Network, Payload};
@@ -11,15 +12,19 @@ const SILENCE: Duration = ms(500);
 /// A connection without any reply for this long may be checked at once.
 const IDLE: Duration = ms(10_000);
 
+/// A primary with replicas is probed more often, so this gap between replies means that the server
+/// has hung or the client was frozen. Either can hide a failover (S13).
+pub(super) const HANG: Duration = ms(2_000);
+
 /// How many dials a client may make beyond one a second, and one for each broken connection.
 const BURST: u32 = 20;
 
 impl Network {
     /// Checks that the client does not dial as soon as a reply is late.
     pub(super) fn check_dial_is_late(&mut self, client: usize, master: usize) {
-        let open = self.paths[client][master].open.iter();
-        let mut open = open.map(|id| &self.connections[*id]);
-        let oldest = open.find(|connection| connection.set == self.dialing);
+        let mut open = self.paths[client][master].open.iter().copied();
+        let oldest_id = open.find(|id| self.connections[*id].set == self.dialing);
+        let oldest = oldest_id.map(|id| &self.connections[id]);
         if oldest.is_some_and(Connection::may_have_moved) {
             self.paths[client][master].address_check = Some(self.connections.len());
             return;
@@ -42,7 +47,11 @@ impl Network {
         }
         // The second connection of a dial may come after the silence has ended.
         let applies = !self.has_failovers && self.connections_per_dial == 1;
-        if applies && oldest.is_some_and(|oldest| oldest.may_only_be_slow(self.connect_timeout)) {
+        if applies
+            && let Some(id) = oldest_id
+            && self.connections[id].may_only_be_slow(self.connect_timeout)
+            && !self.connections[id].take_check_after_hang()
+        {
             let problem =
                 format!("P5: c{client} dials m{master} after less than {SILENCE:?} of silence");
             self.report(client, problem);
@@ -87,6 +96,11 @@ impl Network {
 impl Connection {
     fn may_have_moved(&self) -> bool {
         self.has_refused || self.has_replicas && self.had_late_handshake
+    }
+
+    /// Whether a hang is the reason for a dial. It excuses only one.
+    fn take_check_after_hang(&mut self) -> bool {
+        self.has_replicas && mem::take(&mut self.has_unchecked_hang)
     }
 
     fn may_only_be_slow(&self, connect_timeout: Duration) -> bool {

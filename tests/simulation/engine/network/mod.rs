@@ -160,6 +160,8 @@ struct Connection {
     /// Together, these two are a reason to check whether the address has moved.
     has_replicas: bool,
     had_late_handshake: bool,
+    /// The client has seen a hang, which is a reason for one such check if there are replicas.
+    has_unchecked_hang: bool,
 }
 
 pub(crate) struct Packet {
@@ -344,7 +346,9 @@ impl Network {
                     now() >= connection.dialled_at + self.connect_timeout;
             }
             connection.unanswered.pop_front();
-            connection.answered_at = Some(now());
+            let previous = connection.answered_at.replace(now());
+            connection.has_unchecked_hang |=
+                previous.is_some_and(|at| now() >= at + dial_limits::HANG);
         }
         Poll::Ready(match connection.replies[0].payload {
             Payload::Close => Payload::Close,
