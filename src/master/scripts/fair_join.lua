@@ -1,6 +1,12 @@
 -- Runs before join.lua, with the same arguments, for a process that has a fair request.
-if head(KEYS[2]) ~= false then
-  local lock, queue, own = KEYS[1], KEYS[2], ARGV[1]
+local function keep_order(lock, queue, own)
+  -- If either key is an application's, write nothing. join.lua finds the same, and refuses (S21).
+  local left = redis.call('PTTL', lock)
+  local token = left >= 0 and call_typed('GET', lock)
+  local is_data = left == -1 or token == nil and not read_lock_end(lock) or token and #token > LONGEST_VALUE
+  if is_data or head(queue) == false then
+    return
+  end
   local time = redis.call('TIME')
   local now = time[1] * 1000000 + time[2]
   local millis = math.floor(now / 1000)
@@ -26,7 +32,6 @@ if head(KEYS[2]) ~= false then
   local function was_called(score)
     return score < 0 and -score < 2 * millis
   end
-  local token = call_typed('GET', lock)
   local first, score = head(queue)
   while token == false and first and first ~= own and not was_called(score) do
     call(first, score)
@@ -54,3 +59,4 @@ if head(KEYS[2]) ~= false then
   end
   ARGV[5] = nil
 end
+keep_order(KEYS[1], KEYS[2], ARGV[1])

@@ -4,6 +4,7 @@
 //! one thread, which all tests share.
 
 mod every_operation;
+mod fair;
 pub mod helpers;
 mod probes_and_stamps;
 mod waiters_and_holders;
