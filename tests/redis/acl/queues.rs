@@ -116,3 +116,50 @@ async fn permits_are_queued_for_without_the_permission_for_mget() {
     held.pop();
     waiter.await.unwrap();
 }
+
+#[tokio::test]
+async fn the_documented_line_is_enough_for_fair_requests() {
+    let server = Server::start().await;
+    set_user(&server, &documented(0)).await;
+    let held = redlock(&server).lock("a").fair().await.unwrap();
+    let waiters = [(); 2].map(|()| {
+        let request = redlock(&server).lock("a").fair();
+        tokio::spawn(async { request.await.unwrap().release().await.unwrap() })
+    });
+    let queued = async || server.ask::<usize>("ZCARD {lock:a}:queue").await == 2;
+    eventually("both queue", queued).await;
+    held.release().await.unwrap();
+    for waiter in waiters {
+        waiter.await.unwrap();
+    }
+    assert_eq!(denied(&server).await, 0);
+}
+
+/// Its joins fail after they have added it to the queue.
+#[tokio::test]
+async fn a_fair_process_that_may_not_publish_gets_the_lock_and_leaves_the_queue() {
+    let fleet = Fleet::start(1).await;
+    fleet[0]
+        .run("ACL SETUSER mute on >pw ~* &* +@all -publish")
+        .await;
+    let url = format!("redis://mute:pw@{}", fleet[0].addr());
+    let mute = connect(patient(support::builder().masters([url]))).await;
+    let other = fleet.client().await;
+    let held = other.lock("a").auto_extend().await.unwrap();
+
+    let error = mute.lock("a").fair().wait(SECOND / 5).await.unwrap_err();
+    assert!(error.is_busy(), "{error}");
+    mute.settled().await;
+    let queued = async || fleet[0].ask::<usize>("ZCARD {a}:queue").await;
+    assert_eq!(queued().await, 0);
+
+    let waiters = [&mute, &other].map(|redlock| {
+        let request = redlock.lock("a").fair();
+        tokio::spawn(async { request.await.unwrap().release().await.unwrap() })
+    });
+    eventually("somebody queues", async || queued().await > 0).await;
+    held.release().await.unwrap();
+    for waiter in waiters {
+        waiter.await.unwrap();
+    }
+}

@@ -6,24 +6,31 @@ use redquorum::{Redlock, Wait};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::sleep;
 
-use crate::support::client;
 use crate::support::fleet::Fleet;
+use crate::support::sentinels::{GROUP, Group};
+use crate::support::shards::Shards;
 use crate::support::time::{SECOND, ms};
-use crate::support::wait::{LONG_TTL, finished};
+use crate::support::wait::{LONG_TTL, eventually, finished};
+use crate::support::{builder, client};
 
 /// One process has 100 requests, which take turns on these runtimes. Another asks a second later.
-async fn assert_burst_comes_first(masters: usize, runtimes: &[Handle]) {
-    let fleet = Fleet::start(masters).await;
-    let connect = || client::connect(client::patient(fleet.builder()));
+async fn assert_burst_comes_first(builder: redquorum::Builder, runtimes: &[Handle]) {
+    let connect = || client::connect(client::patient(builder.clone()));
     let (here, there) = (connect().await, connect().await);
+    let masters = here.addresses().count();
     for runtime in runtimes {
         let here = here.clone();
         let connecting = runtime.spawn(async move { here.masters().await.voting() });
         assert_eq!(connecting.await.unwrap(), masters);
     }
-    let held = fleet
-        .hold(fleet.client().await.lock("a").ttl(LONG_TTL))
-        .await;
+    let holder = connect().await;
+    let held = holder.lock("a").ttl(LONG_TTL).await.unwrap();
+    // After this round trip, every master has the key.
+    client::until_all_vote(&holder).await;
+    let until_queued = async |processes| {
+        let are_queued = async || holder.find("a").await.unwrap()[0].waiters == processes;
+        eventually("the processes queue", are_queued).await;
+    };
     let served = Arc::new(Mutex::new(Vec::new()));
     let request = |redlock: &Redlock, name: &'static str| {
         let (request, served) = (redlock.lock("a").fair(), served.clone());
@@ -35,10 +42,10 @@ async fn assert_burst_comes_first(masters: usize, runtimes: &[Handle]) {
     };
     let burst = runtimes.iter().cycle().take(100);
     let mut tasks = Vec::from_iter(burst.map(|runtime| runtime.spawn(request(&here, "burst"))));
-    fleet.wait_until_queued("a", 1).await;
+    until_queued(1).await;
     sleep(SECOND + ms(100)).await;
     tasks.push(tokio::spawn(request(&there, "later")));
-    fleet.wait_until_queued("a", 2).await;
+    until_queued(2).await;
     drop(held);
     for task in tasks {
         finished(task).await.unwrap();
@@ -50,8 +57,23 @@ async fn assert_burst_comes_first(masters: usize, runtimes: &[Handle]) {
 #[tokio::test]
 async fn p3_a_burst_of_fair_requests_is_not_overtaken() {
     for masters in [1, 5] {
-        assert_burst_comes_first(masters, &[Handle::current()]).await;
+        let fleet = Fleet::start(masters).await;
+        assert_burst_comes_first(fleet.builder(), &[Handle::current()]).await;
     }
+}
+
+#[tokio::test]
+async fn p3_a_burst_behind_sentinel_is_not_overtaken() {
+    let group = Group::start().await;
+    let builder = builder().sentinel(format!("redis://{GROUP}"), group.sentinel_urls());
+    assert_burst_comes_first(builder, &[Handle::current()]).await;
+}
+
+#[tokio::test]
+async fn p3_a_burst_in_a_cluster_is_not_overtaken() {
+    let shards = Shards::start(3, 0).await;
+    let builder = builder().cluster(shards.urls(), 3);
+    assert_burst_comes_first(builder, &[Handle::current()]).await;
 }
 
 /// Each multi-thread runtime queues under a name of its own.
@@ -66,7 +88,10 @@ fn p3_a_burst_on_two_runtimes_is_not_overtaken() {
     };
     let runtimes = [0, 1].map(start);
     let handles = runtimes.each_ref().map(|runtime| runtime.handle().clone());
-    runtimes[0].block_on(assert_burst_comes_first(1, &handles));
+    runtimes[0].block_on(async {
+        let fleet = Fleet::start(1).await;
+        assert_burst_comes_first(fleet.builder(), &handles).await;
+    });
 }
 
 #[tokio::test]

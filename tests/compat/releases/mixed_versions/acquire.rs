@@ -1,8 +1,12 @@
 //! Clients of two versions exclude each other, and wait in one queue.
 
 use futures::future::join_all;
+use tokio::time::sleep;
 
 use super::*;
+
+/// P3 orders only requests that are over 100 ms apart.
+const BETWEEN_ARRIVALS: Duration = Duration::from_millis(150);
 
 #[tokio::test]
 async fn released_and_current_clients_exclude_each_other() {
@@ -43,5 +47,34 @@ async fn a_current_waiter_joins_a_released_queue() {
             waiter.does("release").await;
         }))
         .await;
+    }
+}
+
+#[tokio::test]
+async fn p3_fair_requests_and_a_released_waiter_are_served_in_order() {
+    for release in since(FIRST_WITH_READ_LOCKS_AND_QUEUES) {
+        let fleet = Fleet::start(3).await;
+        let holder = current(&fleet).await;
+        let guard = holder.lock(RESOURCE).auto_extend().await.unwrap();
+        let redlock = current(&fleet).await;
+        let ask = || tokio::spawn(redlock.lock(RESOURCE).fair().into_future());
+        let mut released = Client::start(release, &fleet);
+
+        let earlier = ask();
+        fleet.wait_until_queued(RESOURCE, 1).await;
+        sleep(BETWEEN_ARRIVALS).await;
+        released.0.tell(&"lock").await;
+        fleet.wait_until_queued(RESOURCE, 2).await;
+        sleep(BETWEEN_ARRIVALS).await;
+        let later = ask();
+
+        // Each holds the lock until the test has seen that, so a wrong order fails these waits.
+        guard.release().await.unwrap();
+        let guard = finished(earlier).await.unwrap().unwrap();
+        guard.release().await.unwrap();
+        let token: Option<u64> = released.0.answer().await;
+        assert!(token.is_some() && !later.is_finished(), "{release}");
+        released.does("release").await;
+        drop(finished(later).await.unwrap().unwrap());
     }
 }
