@@ -67,6 +67,8 @@ const MASTER_UP: &str = r#"
 0   rq status --accept-risk expiry,failover,insecure,key-prefix,max-pause,no-quarantine,permissions,sentinels
 0   rq status --strict --json | grep '"unaccepted":.*{"risk":"no-quarantine","warning":"'
 78  rq status --strict
+0   rq run a --single-child -- true
+0   unset REDQUORUM_CONFIG; rq run a -m "$URL?restart_quarantine=false" -- true
 7   rq run a -- sh -c 'exit 7'
 143 rq run a -- sh -c 'kill $$'
 2   rq run a

@@ -7,7 +7,7 @@ use crate::shell::{Host, released_command};
 #[ignore = "needs the released command: make interop"]
 async fn interop_each_command_sees_the_runs_of_the_other() {
     for release in [
-        "544a5b4", "2b4c90b", "5e6e89e", "2472fb6", "261324a", "b55eb54",
+        "544a5b4", "2b4c90b", "5e6e89e", "2472fb6", "261324a", "b55eb54", "8e8ae70",
     ] {
         see_the_runs_of_each_other(&released_command(release)).await;
     }
@@ -38,7 +38,7 @@ async fn interop_released_commands_read_the_token_of_a_leader() {
     let redlock = crate::support::client::connect(fleet.builder().owner("web-1")).await;
     let _leadership = redlock.election("lead").campaign().await.unwrap();
     for release in [
-        "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6", "261324a", "b55eb54",
+        "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6", "261324a", "b55eb54", "8e8ae70",
     ] {
         let released = released_command(release);
         host.run(&format!("{released} who lead"))

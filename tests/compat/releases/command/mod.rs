@@ -1,4 +1,4 @@
-//! What the commands of releases 9b23a16 to b55eb54 accept and print. Add to these tests; never
+//! What the commands of releases 9b23a16 to 8e8ae70 accept and print. Add to these tests; never
 //! change them.
 
 mod flags;

@@ -22,9 +22,9 @@ use crate::support::server::Server;
 use crate::support::wait::{LONG_TTL, finished};
 use crate::support::{self, fleet::Fleet, inspect};
 
-const RELEASES: [&str; 9] = [
+const RELEASES: [&str; 10] = [
     "7c263dc", "9b23a16", "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6", "261324a",
-    "b55eb54",
+    "b55eb54", "8e8ae70",
 ];
 const FIRST_WITH_READ_LOCKS_AND_QUEUES: &str = "9b23a16";
 const FIRST_WITH_TICKETS: &str = "ca9a13c";

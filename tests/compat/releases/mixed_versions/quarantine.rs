@@ -8,7 +8,7 @@ use crate::support::imitation::Imitation;
 use crate::support::wait::eventually;
 
 /// The version that writes a mark, and the version that reads it.
-const PAIRS: [(&str, &str); 8] = [
+const PAIRS: [(&str, &str); 10] = [
     ("5e6e89e", CURRENT),
     (CURRENT, "5e6e89e"),
     ("2472fb6", CURRENT),
@@ -17,6 +17,8 @@ const PAIRS: [(&str, &str); 8] = [
     (CURRENT, "261324a"),
     ("b55eb54", CURRENT),
     (CURRENT, "b55eb54"),
+    ("8e8ae70", CURRENT),
+    (CURRENT, "8e8ae70"),
 ];
 
 #[tokio::test]
