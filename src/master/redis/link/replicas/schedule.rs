@@ -3,7 +3,7 @@
 //!
 //! | what the connection sees | when it checks |
 //! |---|---|
-//! | a replica is lost | after a random pause, unless the replica is back by then |
+//! | a replica is lost: it falls silent, or the server drops it | after a random pause, unless the replica is back by then |
 //! | a replica is lost in a hang | at once |
 //! | a hang of 2 s | at a random time within the overlap, unless all replicas turn out to be live |
 //!
@@ -193,13 +193,14 @@ impl Schedule {
                 .retain(|check| asked < check.as_of + REPLICA_SILENT_AFTER);
         }
         // The server has dropped a replica, perhaps one that was silent before its promotion.
-        if found.listed < self.known.listed {
+        let has_dropped_one = found.listed < self.known.listed;
+        if has_dropped_one {
             self.hung_checks = 0;
             if !self.owed.is_empty() {
                 self.decided = Some(now);
             }
         }
-        let has_lost_one = found.lack_one_of(&self.known);
+        let has_lost_one = has_dropped_one || found.lack_one_of(&self.known);
         match self.phase {
             Phase::Lost { until, .. } | Phase::AwaitingSilence { until, .. } if asked < until => {}
             Phase::Idle if has_lost_one => {

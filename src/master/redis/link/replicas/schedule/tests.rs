@@ -32,6 +32,10 @@ enum Event {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Hanging {
+    /// Too short for the promise of S13.
+    Momentarily,
+    /// Just long enough for that promise.
+    Barely,
     Briefly,
     ForLong,
     /// The connection breaks, and the server keeps the next handshake waiting.
@@ -162,7 +166,12 @@ impl World {
     }
 
     fn hang(&mut self, hanging: Hanging, promotion: Option<Promotion>) {
-        let length = secs(if hanging == Hanging::ForLong { 12 } else { 3 });
+        let length = match hanging {
+            Hanging::Momentarily => Duration::from_millis(900),
+            Hanging::Barely => secs(2),
+            Hanging::Briefly | Hanging::InHandshake => secs(3),
+            Hanging::ForLong => secs(12),
+        };
         let (began, ended) = (self.now, self.now + length);
         self.moved = self.moved.or(promotion.map(|promotion| Move {
             promoted: promotion.replica,
@@ -341,6 +350,75 @@ fn after(replicas: usize, jitter: f64, events: &[Event]) -> World {
     let mut world = World::new(replicas, jitter);
     events.iter().for_each(|event| world.apply(*event));
     world
+}
+
+fn promotion(is_heard: bool) -> Option<Promotion> {
+    let replica = 0;
+    Some(Promotion { replica, is_heard })
+}
+
+/// Asserts that a replaced primary is left after these events, wherever the periodic count falls.
+fn assert_left_after(replicas: usize, events: &[Event]) {
+    for jitter in [0.0, 1.0] {
+        for offset in 0..INFO_POLL_INTERVAL.as_secs() {
+            let events = [&[Event::Wait(secs(offset))], events].concat();
+            let world = after(replicas, jitter, &events);
+            assert!(
+                world.moved.is_some() && world.leaves_in_time(),
+                "{replicas} replicas, jitter {jitter}: {events:?}"
+            );
+        }
+    }
+}
+
+/// The first hang uses up the one check that short hangs get in 30 s.
+const AFTER_A_SHORT_HANG: [Event; 4] = [
+    Event::FallsSilent(0),
+    Event::Wait(secs(14)),
+    Event::Hang(Hanging::Momentarily, None),
+    Event::Wait(secs(12)),
+];
+
+#[test]
+fn s13_a_silent_replica_that_is_dropped_in_a_short_hang_causes_a_check() {
+    let hang = Event::Hang(Hanging::Momentarily, promotion(true));
+    for replicas in [1, 2] {
+        assert_left_after(replicas, &[&AFTER_A_SHORT_HANG[..], &[hang]].concat());
+    }
+}
+
+#[test]
+fn s13_a_silent_replica_that_is_dropped_without_a_hang_causes_a_check() {
+    let wait = Event::Wait(secs(14));
+    let events = [Event::FallsSilent(0), wait, Event::IsDropped(0), wait, wait];
+    assert_eq!(after(1, 1.0, &events).checks, 2);
+}
+
+#[test]
+fn s13_each_hang_of_two_seconds_causes_a_check() {
+    let hang = Event::Hang(Hanging::Barely, promotion(false));
+    assert_left_after(1, &[&AFTER_A_SHORT_HANG[..], &[hang]].concat());
+}
+
+/// The second hang ends before the count that follows the first.
+#[test]
+fn s13_a_short_hang_that_follows_another_at_once_gets_its_own_count() {
+    let hang = Event::Hang(Hanging::Momentarily, None);
+    let mut world = after(1, 1.0, &[hang, hang, Event::FallsSilent(0)]);
+    world.apply(Event::Wait(2 * REPLICA_SILENT_AFTER));
+    assert_eq!(world.checks, 1);
+}
+
+#[test]
+fn s13_a_late_handshake_causes_a_check_unless_it_shows_all_known_replicas() {
+    let now = Instant::now();
+    let [one, two] = [1, 2].map(|replicas| World::new(replicas, 1.0).info());
+    let check = Some(Step::Check { as_of: now });
+    for (before, step) in [(None, check), (Some(&two), check), (Some(&one), None)] {
+        let mut schedule = Schedule::new(now, 1.0, &one, Replicas::default());
+        schedule.record_late_handshake(now, before);
+        assert_eq!(schedule.tick(now), step);
+    }
 }
 
 #[test]
