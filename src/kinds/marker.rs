@@ -190,7 +190,7 @@ impl PendingMarker {
         claim.restart_min_hold();
         claim.keep_taken_for(life);
         let undo = UndoCommit::new(&claim, &key, Token::stored(&value, false));
-        let mut commit = claim.release();
+        let mut commit = claim.commit();
         // On masters that have not confirmed the commit by the timeout, the commit goes on in the
         // background. The wait leaves the run its `min_validity`, because a refusal after the commit
         // could make another request skip a job that never ran. But prompt masters always get the
@@ -215,6 +215,7 @@ impl PendingMarker {
             }
         }
         undo.cancel();
+        commit.make_final();
 
         let copy_to = move |masters: &Arc<Masters>, recipients| {
             let life = expires_at.since(masters.clock.now());
@@ -239,7 +240,7 @@ struct UndoCommit {
     masters: Arc<Masters>,
     /// The commands that put the placeholder in place of the pending value, and then of the
     /// committed value. The pending value is replaced too, so that a commit finds nothing to change
-    /// if it is retried, or is still on its way over another connection.
+    /// if it is still on its way over another connection.
     swaps: [Arc<Command>; 2],
     /// The deletions of the pending value, the committed value and the placeholder. `None` after
     /// `cancel`.
@@ -280,8 +281,8 @@ impl Drop for UndoCommit {
         let Some(removals) = self.removals.take().filter(|_| !self.masters.is_forked()) else {
             return;
         };
-        // The library's connections get the swaps at once too, because they repeat a commit that
-        // is late. The caller's runtime may be ending, so finish on the library's thread.
+        // The library's connections get the swaps at once too, in case the caller's connections
+        // have died. The caller's runtime may be ending, so finish on the library's thread.
         let background = self.coordinator.background_masters(&self.masters);
         let mut sets = vec![&self.masters, &background];
         sets.dedup_by_key(|masters| Arc::as_ptr(masters));

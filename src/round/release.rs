@@ -24,6 +24,17 @@ impl Claim {
         self.send_release(&mut self.sent())
     }
 
+    /// Sends the release that commits a job's marker. The commit may yet be taken back, so it is
+    /// not retried unless [`Release::make_final`] is called (S25).
+    pub(crate) fn commit(&self) -> Release {
+        let masters = self.live_masters();
+        let mut sent = self.sent();
+        let record = sent.cancel_takes();
+        let pending = record.release(self.via(&masters), masters.clock.now());
+        let command = self.command(pending.keep_for.map_or(Action::Release, Action::KeepFor));
+        Release::send_once(&self.coordinator, &self.masters, &masters, command, pending)
+    }
+
     /// Releases the lock, unless it was released already. Must not be called in a forked child.
     pub(crate) fn release_once(&self) -> Option<Release> {
         let mut sent = self.sent();
@@ -133,6 +144,8 @@ struct ReleaseState {
     pending: PendingRelease,
     late: Option<LateReplies>,
     observer: Option<Arc<dyn ReleaseObserver>>,
+    /// Whether the masters that have not replied get the command again after it is dropped.
+    is_final: bool,
 }
 
 /// Gets the replies to a release when no more are awaited.
@@ -149,12 +162,19 @@ impl Release {
         command: Arc<Command>,
         pending: PendingRelease,
     ) -> Self {
-        if masters.settings.quarantine().max_pause().is_some() {
-            for master in pending.may_have_key.iter() {
-                let release = UnconfirmedRelease::of(&command, pending.key_life);
-                masters.all[master].remember_release(release);
-            }
-        }
+        remember_for_new_servers(masters, &command, &pending);
+        let mut release = Self::send_once(coordinator, own, masters, command, pending);
+        release.state.is_final = true;
+        release
+    }
+
+    fn send_once(
+        coordinator: &Arc<Coordinator>,
+        own: &Arc<Masters>,
+        masters: &Arc<Masters>,
+        command: Arc<Command>,
+        pending: PendingRelease,
+    ) -> Self {
         let send = || Replies::send(masters, &command);
         let mut replies = if pending.may_have_key.is_empty() {
             Receipts::waive(send)
@@ -171,8 +191,16 @@ impl Release {
             pending,
             late: replies.late(),
             observer: None,
+            is_final: false,
         };
         Self { replies, state }
+    }
+
+    /// Lets a [commit](Claim::commit) be retried like any other release.
+    pub(crate) fn make_final(&mut self) {
+        let state = &mut self.state;
+        remember_for_new_servers(self.replies.masters(), &state.command, &state.pending);
+        state.is_final = true;
     }
 
     pub(crate) fn set_observer(&mut self, observer: Arc<dyn ReleaseObserver>) {
@@ -216,6 +244,16 @@ impl Release {
             self.replies.await_replies(grace, is_wanted).await;
         }
         verdict
+    }
+}
+
+/// With `max_pause`, a server that takes over is sent the recent releases again.
+fn remember_for_new_servers(masters: &Masters, command: &Command, pending: &PendingRelease) {
+    if masters.settings.quarantine().max_pause().is_some() {
+        for master in pending.may_have_key.iter() {
+            let release = UnconfirmedRelease::of(command, pending.key_life);
+            masters.all[master].remember_release(release);
+        }
     }
 }
 
@@ -292,7 +330,7 @@ impl ReleaseState {
     fn finish(&mut self, replies: &Replies) {
         self.note_wake_up(replies);
         let retries = self.update(replies).retries();
-        if !retries.all().is_empty() {
+        if self.is_final && !retries.all().is_empty() {
             self.retry(retries, replies.timed_out());
         }
         if let Some(pending) = self.pending.follow_up() {

@@ -293,7 +293,10 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     let long_ties = [658, 1186, 1430];
     // Both sets of connections find that an address has moved, and readers pass a reconnecting writer.
     let lost_connections = [3719, 6229];
+    // A job's commit is lost, and its request gives up.
+    let lost_commits = [180];
     let seeds = (0..150)
+        .chain(lost_commits)
         .chain(lost_connections)
         .chain(long_ties)
         .chain(resting_leaders)

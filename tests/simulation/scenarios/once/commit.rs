@@ -12,10 +12,14 @@ use tokio::time::{sleep, timeout};
 
 use super::{has_commit, job, request_job, start};
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::{Simulation, forget, with_two_sets, with_two_sets_and_timeout};
+use crate::engine::harness::{
+    BEGIN, Simulation, forget, with_max_pause, with_two_sets, with_two_sets_and_timeout,
+};
+use crate::engine::master::{Kept, Master};
 use crate::engine::network::{Flaw, Health, Set};
 use crate::engine::process::DropOrder;
 use crate::engine::scheduler::Scheduler;
+use crate::engine::server::Next;
 use crate::scenarios::{connections_of, run_until_true, two_clients};
 use crate::workload::client;
 
@@ -60,7 +64,7 @@ fn s25_a_copy_of_a_marker_may_arrive_after_its_source_is_removed() {
     world.late_writes.borrow().check(&world).unwrap();
 }
 
-/// The library's connection repeats the commit long before the caller's connection is replaced.
+/// The library's connection works long before the caller's connection is replaced.
 #[test]
 fn s25_a_commit_that_was_lost_with_a_connection_and_taken_back_makes_nobody_skip() {
     let mut sim = with_two_sets(1);
@@ -81,6 +85,79 @@ fn s25_a_commit_that_was_lost_with_a_connection_and_taken_back_makes_nobody_skip
     sim.run_until(6_000);
     let outcome = outcome.try_recv().unwrap();
     assert!(matches!(outcome, Ok(Ok(Outcome::Ran(())))), "{outcome:?}");
+}
+
+/// Requests the job as client 0, loses all that this client sends for `loss` once the marker is
+/// pending, and drops the request after 300 ms.
+fn lose_commit_and_give_up(sim: &mut Simulation, max_pause: Option<Duration>, loss: u64) {
+    let world = sim.world.clone();
+    sim.scheduler.start(0, async move {
+        let redlock = match max_pause {
+            Some(max_pause) => with_max_pause(&world, 0, max_pause),
+            None => client::redlock(&world, 0),
+        };
+        sleep(BEGIN).await;
+        let request = request_job((&world, &redlock, 0), Wait::Forever);
+        timeout(ms(300), request).await.unwrap_err();
+        pending().await
+    });
+    let marker = job(0, false).markers(0, now()).remove(0).name;
+    let is_pending = |master: &Master| master.token(&marker).is_some();
+    let lost_at = run_until_true(sim, 0..60, |sim| sim.world.masters.iter().all(is_pending));
+    for (time, flaw) in [(lost_at, Flaw::DEAF), (lost_at + loss, Flaw::default())] {
+        sim.run_until(time);
+        for master in 0..sim.world.masters.len() {
+            sim.world.network().set_path(0, master, flaw);
+        }
+    }
+}
+
+fn was_ever_committed(sim: &Simulation) -> bool {
+    let marker = job(0, false).markers(0, now()).remove(0).name;
+    let is_pending = |values: &[&[u8]]| !values.iter().any(|value| value.ends_with(b"-kept"));
+    let mut masters = sim.world.masters.iter();
+    !masters.all(|master| master.always(&marker, BEGIN, now(), is_pending))
+}
+
+#[test]
+fn s25_a_commit_that_was_taken_back_is_not_sent_again() {
+    for masters in [1, 3, 5] {
+        for start in [Simulation::of, with_two_sets] {
+            for loss in [350, 500, 2_000] {
+                let mut sim = start(masters);
+                let world = sim.world.clone();
+                let mut outcome = sim.start(1, async move |redlock| {
+                    sleep(ms(100)).await;
+                    request_job((&world, redlock, 1), Wait::Forever).await
+                });
+                lose_commit_and_give_up(&mut sim, None, loss);
+                while !was_ever_committed(&sim) {
+                    assert!(now() < ms(15_000), "nobody commits");
+                    sim.scheduler.step().unwrap();
+                }
+                sim.scheduler.run_for(ms(100)).unwrap();
+                let outcome = outcome.try_recv();
+                assert!(
+                    matches!(outcome, Ok(Ok(Outcome::Ran(())))),
+                    "{masters} masters, {loss} ms: {outcome:?}"
+                );
+            }
+        }
+    }
+}
+
+/// A client with `max_pause` repeats its recent releases on a new server.
+#[test]
+fn s25_a_commit_that_was_taken_back_is_not_sent_to_a_server_that_has_missed_that() {
+    for max_pause in [None, Some(ms(3_000))] {
+        let mut sim = Simulation::of(1);
+        lose_commit_and_give_up(&mut sim, max_pause, 500);
+        sim.run_until(4_000);
+        sim.world.kill(0);
+        sim.world.masters[0].go_on(&sim.world, Next::Restarted, Kept::AllBut(ms(3_800)));
+        sim.run_until(8_000);
+        assert!(!was_ever_committed(&sim), "{max_pause:?}");
+    }
 }
 
 /// The commit takes more than half of the lease. An extension over the other connection ends
@@ -193,8 +270,7 @@ fn runs_if_runtime_ends(after: Duration, order: DropOrder) -> usize {
     world.served.get()
 }
 
-/// The commit is taken back over the library's connections. It may be on its way on the others, or
-/// be retried.
+/// The commit is taken back over the library's connections. It may be on its way on the others.
 #[test]
 fn s25_a_run_whose_runtime_ends_before_its_start_does_not_use_up_the_job() {
     for order in [DropOrder::TasksFirst, DropOrder::ConnectionsFirst] {
