@@ -193,7 +193,7 @@ impl Builder {
     /// the client's round trip is longer, or if the [`drift_factor`](Self::drift_factor) is lower.
     ///
     /// In these cases the client can't prove that the switchover lost nothing, and the full
-    /// quarantine applies:
+    /// pause applies:
     ///
     /// - No client was running, or a proxy has closed the connections to the old primary.
     /// - Behind one address, the old primary hung for over half a second, so that the client moved

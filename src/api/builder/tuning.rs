@@ -104,7 +104,7 @@ impl Builder {
     ///   for each connection. If a failover loses the release of a process that has ended, the key
     ///   blocks others until it expires.
     /// - [Resuming](crate::Redlock::resume) a lock that another process has handed over still waits
-    ///   for the full quarantine, and the default [wait](Self::wait) stays the same.
+    ///   for the full pause, and the default [wait](Self::wait) stays the same.
     ///
     /// `max_pause` has no effect if [`restart_quarantine`](Self::restart_quarantine) is off. A
     /// limit of zero makes [`build`](Self::build) fail. [`Duration::MAX`] means no limit.
