@@ -46,6 +46,7 @@
 //! | hold a lock with a guard | [`Guard`] |
 //! | keep a lock extended, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
 //! | let a resource reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |
+//! | serve waiting requests in order of arrival | [`Request::fair`] |
 //! | share a lock: many readers or one writer | [`Request::shared`] |
 //! | limit the number of holders: a semaphore | [`Request::one_of`], [`Permit`]; [`Request::some_of`], [`Permits`] |
 //! | lock several resources together | [`Redlock::lock_all`], [`Guards`] |
