@@ -64,7 +64,9 @@ impl Builder {
     /// sentinel can list a server twice, and make that server a replica of itself.
     ///
     /// If you set `min-replicas-to-write`, run two replicas. If your only replica is promoted, it
-    /// has no replica of its own, and refuses writes until the old primary is back.
+    /// has no replica of its own, and refuses writes until the old primary is back. Rely on that
+    /// setting only from Redis 6.2.7 on. Older servers can ignore it in Lua scripts, and so keep
+    /// extending locks.
     ///
     /// ```
     /// use redquorum::Redlock;
