@@ -2,6 +2,11 @@
 --
 -- Create the table once, and run the other statements from your program. For MySQL and MariaDB,
 -- write ? in place of each numbered placeholder. The parameters and their order stay the same.
+--
+-- Tokens belong to one lock, so all writers of a row must use the same lock name, such as stock:7
+-- for row 7. With a lock for each order, the row would refuse rightful holders.
+--
+-- A token is a u64 below 2^53. If your driver takes no u64, pass `i64::try_from(token)?`.
 
 -- `fence` is the highest token that the row has seen. It must be a BIGINT, because tokens have 16
 -- digits. In an INTEGER column, PostgreSQL refuses every token. MySQL without strict mode stores
