@@ -81,9 +81,9 @@ pub struct Run {
     /// Forward signals such as SIGTERM to the program alone, so that it can stop its own workers.
     ///
     /// Use it for a daemon such as Celery, whose workers lose their tasks if they get the signal
-    /// too. The lock is extended for as long as the program takes to stop. After SIGTERM or SIGINT,
-    /// any processes that it leaves get SIGTERM, and SIGKILL 10s later. A lost lock and
-    /// --time-limit still end the whole job.
+    /// too. The lock is extended for as long as the program takes to stop. Any processes that it
+    /// leaves get SIGTERM, and SIGKILL 10s later. They stay, with a warning, only if it exits with 0
+    /// and the command has seen no signal. A lost lock and --time-limit still end the whole job.
     ///
     /// A wrapper script must start the daemon with `exec`, or the script gets the signals instead.
     /// If the job has the terminal, Ctrl-C still reaches its whole process group. Under systemd,

@@ -106,6 +106,11 @@ pub fn is_pending(signal: Signal) -> bool {
     is_in_mask("thread-self", "SigPnd:", signal)
 }
 
+/// Whether another process has got a signal that it blocks. False without `/proc`.
+pub fn is_pending_in(process: Pid, signal: Signal) -> bool {
+    is_in_mask(&process.to_string(), "ShdPnd:", signal)
+}
+
 /// Reads one of the signal masks of proc_pid_status(5).
 fn is_in_mask(process: &str, field: &str, signal: Signal) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();

@@ -8,11 +8,11 @@ use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use clap::Args;
 use nix::sys::signal::Signal::{SIGTTIN, SIGTTOU};
-use nix::unistd::{Pid, close, getpgid, getpgrp, getpid, getppid};
+use nix::unistd::{close, getpgid, getpgrp, getpid, getppid};
 use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
 
 use super::terminal::Terminal;
@@ -32,25 +32,6 @@ pub fn hidden_subcommand(subcommand: &str) -> Command {
         .args([subcommand, &getpid().to_string()])
         .process_group(0);
     command
-}
-
-/// Spawns the program in a new process group, and returns the pid and the group. `before_start` is
-/// called with the group. A placeholder process leads the group, because the program may be
-/// `setsid`. As a group leader, `setsid` forks and exits at once, which would release the lock.
-pub fn spawn_in_new_group(
-    mut command: Command,
-    before_start: impl FnOnce(Pid),
-) -> io::Result<(Pid, Pid)> {
-    // A watchdog serves as the placeholder, because it does nothing until it gets input.
-    let mut leader = hidden_subcommand("watchdog")
-        .stdin(Stdio::piped())
-        .spawn()?;
-    let group = leader.id() as i32;
-    before_start(Pid::from_raw(group));
-    let program = command.process_group(group).spawn();
-    leader.kill()?;
-    leader.wait()?;
-    Ok((Pid::from_raw(program?.id() as i32), Pid::from_raw(group)))
 }
 
 /// A pipe on which [`Under`] reports that it could not execute the program. An exit status would be

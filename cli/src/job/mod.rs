@@ -1,6 +1,6 @@
 //! Supervises a *job*, which is a program and its descendants, while a lock is held. [`launch`]
 //! starts the program, [`tree`] finds the job's processes, and the [`watchdog`] kills them if this
-//! process, the *supervisor*, can't.
+//! process, the *supervisor*, can't. [`leftovers`] decides which of them may outlive the program.
 //!
 //! The job has its own process group, so it can be signalled as a whole, and a signal to the
 //! supervisor's group reaches the job only once. The supervisor must therefore do job control, as a
@@ -9,12 +9,15 @@
 
 mod check;
 pub mod launch;
+mod leftovers;
+mod placeholder;
 mod terminal;
 mod tree;
 pub mod watchdog;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
+use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
 use humantime::format_duration;
@@ -28,6 +31,8 @@ use tokio::time::{Instant, sleep};
 
 pub use self::check::can_start;
 use self::launch::ExecFailurePipe;
+use self::leftovers::Disturbance;
+use self::placeholder::Placeholder;
 use self::terminal::Terminal;
 use self::tree::ProcessTree;
 use self::watchdog::Watchdog;
@@ -65,6 +70,8 @@ pub struct Job {
     tree: ProcessTree,
     watchdog: Watchdog,
     terminal: Terminal,
+    /// Kept only on a terminal, and only until the job begins to end.
+    placeholder: Option<Placeholder>,
     output: Output,
     child_changed: unix::Signal,
     /// How the program ended, or `None` while it is running.
@@ -77,6 +84,7 @@ pub struct Job {
     pending_stop: Option<Signal>,
     /// The terminating signal that was forwarded to the job. SIGTERM takes precedence over SIGINT.
     cancelled_by: Option<Signal>,
+    disturbance: Disturbance,
     /// The program was still running at the time limit.
     is_overdue: bool,
 }
@@ -172,9 +180,10 @@ impl Job {
             .env_remove(FENCING_TOKEN)
             .env_remove(PERMIT)
             .envs(variables.iter().cloned());
-        let (program, group) = launch::spawn_in_new_group(command, |group| {
-            watchdog.watch_group(group, time_allowed(lease, ttl));
-        })?;
+        let placeholder = Placeholder::spawn()?;
+        let group = placeholder.group();
+        watchdog.watch_group(group, time_allowed(lease, ttl));
+        let program = Pid::from_raw(command.process_group(group.as_raw()).spawn()?.id() as i32);
         watchdog.watch_program(program);
         Ok(Self {
             program,
@@ -183,6 +192,7 @@ impl Job {
             exec_failure,
             tree: ProcessTree::new(getpid(), watchdog.pid(), program, group),
             watchdog,
+            placeholder: terminal.exists().then_some(placeholder),
             terminal,
             output,
             child_changed,
@@ -191,6 +201,7 @@ impl Job {
             stop_requested: false,
             pending_stop: None,
             cancelled_by: None,
+            disturbance: Disturbance::None,
             is_overdue: false,
         })
     }
@@ -283,18 +294,25 @@ impl Job {
         }
     }
 
-    /// Ends an overdue job, or the processes left by a cancelled or crashed program. Call it until
-    /// it returns `true`. After a normal exit nothing is killed, as the program may start a daemon.
+    /// Ends an overdue job, or the program's [`leftovers`] unless they may stay. Call it until it
+    /// returns `true`.
     async fn clean_up(&mut self, deadline: &mut Option<Instant>) -> bool {
-        let group_got_sigterm =
-            self.cancelled_by == Some(SIGTERM) && self.signal_target == SignalTarget::Group;
-        let code = self.status.and_then(WaitStatus::exit_status);
-        // A script that traps Ctrl-C exits with 130, and its background commands ignore the signal.
-        let was_cancelled =
-            self.is_overdue || self.cancelled_by.is_some() || code == Some(128 + SIGINT as i32);
-        if (code.is_some() && !was_cancelled) || self.tree.survivors().is_empty() {
+        let placeholder = self.placeholder.take();
+        if placeholder.is_some_and(|idle| idle.saw_cancellation()) || self.is_overdue {
+            self.disturbance = Disturbance::Cancelled;
+        }
+        if self.tree.survivors().is_empty() {
             return true;
         }
+        let code = self.status.and_then(WaitStatus::exit_status);
+        if leftovers::may_stay(code, self.disturbance, self.signal_target) {
+            if self.signal_target == SignalTarget::Program {
+                self.output.notice(leftovers::WORKERS_WARNING);
+            }
+            return true;
+        }
+        let group_got_sigterm =
+            self.cancelled_by == Some(SIGTERM) && self.signal_target == SignalTarget::Group;
         let deadline = deadline.get_or_insert_with(|| {
             if group_got_sigterm {
                 self.tree.signal_outside_group(SIGTERM);
@@ -359,18 +377,23 @@ impl Job {
             SIGCONT if self.stopped_by.is_some() && lease.is_valid() => return self.resume(),
             SIGCONT => return,
             SIGTERM | SIGINT => {
-                // After `redquorum run … &` in a script, Ctrl-C is not meant for the job.
-                let has_no_effect = is_ignored(signal) && is_ignored_by(self.program, signal);
-                if !has_no_effect && self.cancelled_by != Some(SIGTERM) {
+                if self.record(signal, Disturbance::Cancelled) && self.cancelled_by != Some(SIGTERM)
+                {
                     self.cancelled_by = Some(signal);
                 }
                 self.signal_the_target(signal)
             }
-            SIGHUP | SIGQUIT if self.terminal.exists() => self.signal_the_target(signal),
+            SIGHUP | SIGQUIT if self.terminal.exists() => {
+                self.record(signal, Disturbance::Cancelled);
+                self.signal_the_target(signal)
+            }
             SIGWINCH if self.terminal.exists() => killpg(self.group, signal),
             // Signals such as SIGHUP and SIGUSR1 ask the program to reload or to reopen its log.
             // Send them to the program alone, because they would kill its children.
-            _ if self.status.is_none() => kill(self.program, signal),
+            _ if self.status.is_none() => {
+                self.record(signal, Disturbance::Signalled);
+                kill(self.program, signal)
+            }
             _ => return,
         };
         if sent == Err(nix::Error::EPERM) {
@@ -379,6 +402,17 @@ impl Job {
                 self.program
             ));
         }
+    }
+
+    /// Records a forwarded signal, and returns whether it can end the program. An ignored one is
+    /// not meant for the job, like Ctrl-C after `redquorum run … &` in a script.
+    fn record(&mut self, signal: Signal, disturbance: Disturbance) -> bool {
+        let has_no_effect =
+            signal == SIGWINCH || is_ignored(signal) && is_ignored_by(self.program, signal);
+        if !has_no_effect {
+            self.disturbance = self.disturbance.max(disturbance);
+        }
+        !has_no_effect
     }
 
     fn signal_the_target(&self, signal: Signal) -> nix::Result<()> {
@@ -462,6 +496,7 @@ impl Job {
     /// Sends SIGTERM, and SIGKILL after `kill_delay`. Returns the processes that survive both.
     async fn terminate(&mut self, kill_delay: Duration) -> Vec<Pid> {
         self.watchdog.kill_after(kill_delay);
+        self.placeholder = None;
         self.tree.signal(SIGTERM);
         self.tree.signal(SIGCONT);
         self.wait_until_gone(kill_delay, None).await;

@@ -8,6 +8,8 @@ extern crate redquorum_test_support as support;
 
 mod config;
 mod credentials;
+#[cfg(target_os = "linux")]
+mod endings;
 mod fail_if_busy;
 mod flock;
 mod foreign;

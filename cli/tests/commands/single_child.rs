@@ -2,14 +2,12 @@
 
 use rustix::process::{Signal, kill_process};
 
-use crate::pty::{CTRL_C, Terminal};
+use crate::pty::{CTRL_BACKSLASH, CTRL_C, Terminal};
 use crate::session;
 use crate::shell::{Host, quoted};
 use crate::support::fleet::Fleet;
 use crate::support::process::is_running;
 use crate::support::wait::eventually;
-
-const CTRL_BACKSLASH: &str = "\x1c";
 
 /// A program that notes each signal in `got`, and exits only after its worker has. The `trap` before
 /// the worker undoes the shell's ignoring of two signals in a background command.

@@ -12,6 +12,7 @@ use crate::shell::{Host, Running};
 use crate::support::wait::{LIMIT, until};
 
 pub const PROMPT: &str = "ready>";
+pub const CTRL_BACKSLASH: &str = "\x1c";
 pub const CTRL_C: &str = "\x03";
 pub const CTRL_Q: &str = "\x11";
 pub const CTRL_S: &str = "\x13";

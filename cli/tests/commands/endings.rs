@@ -1,0 +1,183 @@
+//! Every way in which a program can end, and whether its background worker may outlive the lock.
+
+use rustix::process::{Signal, kill_process};
+
+use crate::pty::{CTRL_BACKSLASH, CTRL_C, PROMPT, Terminal};
+use crate::session;
+use crate::shell::Host;
+use crate::support::process::is_running;
+use crate::support::wait::eventually;
+
+/// A shell makes a background command ignore SIGINT and SIGQUIT, so only `run` can end this worker.
+const START_WORKER: &str = "ulimit -c 0; echo $PPID >supervisor; echo $$ >program
+    (trap '' HUP; exec sh idle worker) &";
+
+const FORWARDED: [Signal; 7] = [
+    Signal::HUP,
+    Signal::INT,
+    Signal::QUIT,
+    Signal::TERM,
+    Signal::USR1,
+    Signal::USR2,
+    Signal::ALARM,
+];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Place {
+    NoTerminal,
+    /// The job has the terminal, so keys don't signal `run`.
+    Foreground,
+    /// `run` has the terminal, because the job's input is redirected.
+    BesideTerminal,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Cause {
+    Nothing,
+    ToCommand(Signal),
+    ToProgram(Signal),
+    Key(&'static str),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Ending {
+    cause: Cause,
+    /// The status with which the program exits, or `None` if it does not trap the signal.
+    code: Option<u8>,
+}
+
+impl Ending {
+    fn all(place: Place) -> Vec<Self> {
+        let mut causes = Vec::from(FORWARDED.map(Cause::ToCommand));
+        causes.push(Cause::ToProgram(Signal::TERM));
+        if place != Place::NoTerminal {
+            causes.extend([CTRL_C, CTRL_BACKSLASH].map(Cause::Key));
+        }
+        let signalled = causes
+            .into_iter()
+            .flat_map(|cause| [None, Some(0), Some(1)].map(|code| (cause, code)));
+        let exits = [0, 1, 129, 130, 131, 143, 255].map(|code| (Cause::Nothing, Some(code)));
+        let killed = [
+            Cause::ToProgram(Signal::KILL),
+            Cause::ToCommand(Signal::KILL),
+            Cause::ToCommand(Signal::VTALARM),
+        ];
+        let all = signalled
+            .chain(exits)
+            .chain(killed.map(|cause| (cause, None)));
+        all.map(|(cause, code)| Self { cause, code }).collect()
+    }
+
+    fn script(self) -> String {
+        match (self.cause, self.code) {
+            (_, None) => format!("{START_WORKER} exec sleep 100"),
+            (Cause::Nothing, Some(code)) => {
+                format!(
+                    "{START_WORKER} while [ -e idle -a ! -e go ]; do sleep 0.01; done; exit {code}"
+                )
+            }
+            (_, Some(code)) => {
+                format!("trap 'exit {code}' HUP INT QUIT TERM USR1 USR2 ALRM; {START_WORKER} wait")
+            }
+        }
+    }
+
+    /// The few endings that look like that of a program which has started a daemon on purpose.
+    fn leaves_worker(self, place: Place, is_single_child: bool) -> bool {
+        let may_mean_reload = |signal| match signal {
+            Signal::HUP | Signal::QUIT => place == Place::NoTerminal,
+            _ => [Signal::USR1, Signal::USR2, Signal::ALARM].contains(&signal),
+        };
+        match (self.cause, self.code) {
+            (Cause::Nothing | Cause::ToProgram(_), Some(0)) => true,
+            (Cause::Nothing | Cause::ToProgram(_), Some(1 | 255)) => !is_single_child,
+            (Cause::ToCommand(signal), Some(0)) => !is_single_child && may_mean_reload(signal),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the worker is still running after the command has ended.
+    async fn play(self, host: &Host, mut terminal: Option<&mut Terminal>, command: &str) -> bool {
+        for file in ["supervisor", "program", "worker", "go"] {
+            let _ = std::fs::remove_file(host.path(file));
+        }
+        host.write("job", self.script());
+        let run = match &mut terminal {
+            Some(terminal) => {
+                terminal.send(&format!("{command}\n"), "").await;
+                None
+            }
+            None => Some(session::start(host, command)),
+        };
+        let worker = host.pid("worker").await;
+        let program = host.pid("program").await;
+        if self.code.is_none() {
+            // Some shells ignore SIGQUIT.
+            let name = format!("/proc/{program}/comm");
+            host.wait_for(&name, "sleep").await;
+        }
+        match self.cause {
+            Cause::Nothing => host.write("go", ""),
+            Cause::ToCommand(signal) => kill_process(host.pid("supervisor").await, signal).unwrap(),
+            Cause::ToProgram(signal) => kill_process(program, signal).unwrap(),
+            Cause::Key(key) => terminal.as_mut().unwrap().send(key, "").await,
+        }
+        match run {
+            Some(run) => drop(run.status().await),
+            None => terminal.unwrap().expect(PROMPT).await,
+        }
+        // A killed command releases nothing, and leaves the job to its watchdog.
+        let is_killed =
+            matches!(self.cause, Cause::ToCommand(signal) if !FORWARDED.contains(&signal));
+        let is_left = !is_killed && is_running(worker);
+        if is_left {
+            kill_process(worker, Signal::KILL).unwrap();
+        }
+        eventually("the worker ends", async || !is_running(worker)).await;
+        is_left
+    }
+}
+
+async fn check_all_endings(place: Place) {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let mut terminal = match place {
+        Place::NoTerminal => None,
+        Place::Foreground | Place::BesideTerminal => Some(Terminal::open(&host).await),
+    };
+    let input = match place {
+        Place::BesideTerminal => "</dev/null",
+        Place::NoTerminal | Place::Foreground => "",
+    };
+    let mut flaws = Vec::new();
+    for option in ["", "--single-child"] {
+        for (number, ending) in Ending::all(place).into_iter().enumerate() {
+            let command = format!(
+                "redquorum run a{number}{option} --ttl 1h {option} -- sh job {input} 2>err"
+            );
+            let is_left = ending.play(&host, terminal.as_mut(), &command).await;
+            if is_left != ending.leaves_worker(place, !option.is_empty()) {
+                flaws.push(format!("{ending:?} {option}: worker left: {is_left}"));
+            }
+            let is_reported = host.read("err").contains("without the lock");
+            if is_reported != (is_left && !option.is_empty()) {
+                flaws.push(format!("{ending:?} {option}: warning: {is_reported}"));
+            }
+        }
+    }
+    assert!(flaws.is_empty(), "{}", flaws.join("\n"));
+}
+
+#[tokio::test]
+async fn without_a_terminal_only_a_normal_exit_leaves_a_worker() {
+    check_all_endings(Place::NoTerminal).await;
+}
+
+#[tokio::test]
+async fn in_the_foreground_only_a_normal_exit_leaves_a_worker() {
+    check_all_endings(Place::Foreground).await;
+}
+
+#[tokio::test]
+async fn beside_a_terminal_only_a_normal_exit_leaves_a_worker() {
+    check_all_endings(Place::BesideTerminal).await;
+}
