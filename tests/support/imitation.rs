@@ -38,6 +38,14 @@ impl Imitation {
         ..Self::without(&["run_id", "master_replid", "master_replid2"])
     };
     pub const REDIS_6_0: Self = Self::without(&["server_time_usec"]);
+    pub const REDIS_6_2_6: Self = Self {
+        replaced: &[("redis_version", "redis_version:6.2.6")],
+        ..Self::REDIS
+    };
+    pub const REDIS_6_2_7: Self = Self {
+        replaced: &[("redis_version", "redis_version:6.2.7")],
+        ..Self::REDIS
+    };
     /// A sharded database of Redis Software, where `DEL` and `MGET` may cross slots, but no script.
     pub const SHARDED: Self = Self {
         rewrite: in_one_slot,

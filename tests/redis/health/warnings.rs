@@ -9,6 +9,22 @@ use crate::support::imitation::Imitation;
 use crate::support::server::Server;
 use crate::support::shards::Shards;
 
+const OLD_REDIS: &str = "Before Redis 6.2.7, min-replicas-to-write does not prevent that";
+
+/// Sets `min-replicas-to-write`, which must end the warning exactly if it stops the server's scripts.
+async fn require_replicas(redlock: &Redlock, primary: &Server, replicas: u32) {
+    primary.run("CONFIG SET min-replicas-to-write 99").await;
+    let write = "EVAL return(type(redis.pcall('del','a'))) 0";
+    let stops_scripts = primary.ask::<String>(write).await == "table";
+    let set = format!("CONFIG SET min-replicas-to-write {replicas}");
+    primary.run(&set).await;
+    if stops_scripts {
+        until_healthy(redlock).await;
+    } else {
+        until_warned(redlock, OLD_REDIS).await;
+    }
+}
+
 #[tokio::test]
 async fn an_old_primary_that_nothing_would_stop_is_a_warning() {
     let shards = Shards::start(1, 0).await;
@@ -25,8 +41,7 @@ async fn an_old_primary_that_nothing_would_stop_is_a_warning() {
     ] {
         let redlock = cold(builder);
         until_warned(&redlock, "two holders").await;
-        primary.run("CONFIG SET min-replicas-to-write 1").await;
-        until_healthy(&redlock).await;
+        require_replicas(&redlock, primary, 1).await;
     }
 }
 
@@ -36,9 +51,8 @@ async fn min_replicas_to_write_must_be_too_high_for_two_primaries() {
     let port = server.addr().port().to_string();
     let _replicas = Fleet::start_with(3, &["--replicaof", "127.0.0.1", &port]).await;
     let redlock = cold(server.builder());
-    until_warned(&redlock, "min-replicas-to-write to 2").await;
-    server.run("CONFIG SET min-replicas-to-write 2").await;
-    until_healthy(&redlock).await;
+    until_warned(&redlock, " to 2").await;
+    require_replicas(&redlock, &server, 2).await;
 }
 
 #[tokio::test]

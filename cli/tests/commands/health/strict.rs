@@ -163,6 +163,29 @@ async fn the_risks_of_a_failover_are_accepted_by_name() {
 }
 
 #[tokio::test]
+async fn min_replicas_to_write_is_no_protection_before_redis_6_2_7() {
+    let fleet = Fleet::start(2).await;
+    let mut hosts = Vec::new();
+    for imitation in [Imitation::REDIS_6_2_6, Imitation::REDIS_6_2_7] {
+        let address = imitation.in_front_of(fleet[0].addr()).await;
+        hosts.push(Host::new(&[format!("redis://{address}")]));
+    }
+    let strict = format!("{STRICT} --accept-risk no-quarantine");
+    // A server without replicas can't fail over.
+    hosts[0].run(&strict).await.gave(0, "");
+
+    fleet[1].follow(&fleet[0]).await;
+    fleet[0].run("CONFIG SET min-replicas-to-write 1").await;
+    eventually("6.2.7 passes", async || {
+        hosts[1].run(&strict).await.status == Some(0)
+    })
+    .await;
+    let old = hosts[0].run(&strict).await;
+    old.gave(78, "Before Redis 6.2.7, min-replicas-to-write does not");
+    assert_needs(&hosts[0], "failover").await;
+}
+
+#[tokio::test]
 async fn clients_that_disagree_fail_whatever_is_accepted() {
     let (host, fleet) = Host::with_masters(1).await;
     let other_database = [format!("{}/1", fleet[0].url())];

@@ -12,6 +12,11 @@ use crate::master::redis::session::Session;
 use crate::master::redis::voter::{Info, expiry_warning};
 use crate::master::{ClusterSetup, Persistence, Setup, Topic};
 
+const TWO_PRIMARIES: &str = "if its address leads to a promoted replica and to this server as a primary, a lock can get two holders";
+
+const SETTING_IGNORED: &str = "Before Redis 6.2.7, min-replicas-to-write does not prevent that, because the scripts that \
+    extend locks ignore it";
+
 const SINGLE_SHARD_WARNING: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
     give a lock two holders: use three shards, or stop the primary first";
 
@@ -48,14 +53,22 @@ pub(crate) async fn read(
     // After a promotion, the old and the new primary split the other replicas between them. If each
     // needs this many replicas, at most one of the two accepts writes.
     let needed = setup.replicas.div_ceil(2);
-    if (is_fixed || is_only_shard) && !requires_replicas(session, &setup, needed).await? {
-        let warning = if is_fixed {
-            format!(
-                "if its address leads to a promoted replica and to this server as a primary, a lock can get two holders: \
-                 configure its sentinels, or set min-replicas-to-write to {needed}"
-            )
-        } else {
-            SINGLE_SHARD_WARNING.to_owned()
+    // Locks are extended by scripts, so the setting must stop those too.
+    let is_setting_useless = info.scripts_ignore_min_replicas && needed > 0;
+    if (is_fixed || is_only_shard)
+        && (is_setting_useless || !requires_replicas(session, &setup, needed).await?)
+    {
+        let warning = match (is_fixed, is_setting_useless) {
+            (true, false) => format!(
+                "{TWO_PRIMARIES}: configure its sentinels, or set min-replicas-to-write to {needed}"
+            ),
+            (true, true) => {
+                format!("{TWO_PRIMARIES}. {SETTING_IGNORED}: upgrade Redis, and set it to {needed}")
+            }
+            (false, true) if setup.needs_replicas => {
+                format!("{SINGLE_SHARD_WARNING}. {SETTING_IGNORED}")
+            }
+            (false, _) => SINGLE_SHARD_WARNING.to_owned(),
         };
         warnings.push((Topic::Failover, warning.into()));
     }

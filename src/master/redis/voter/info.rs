@@ -85,6 +85,8 @@ pub(crate) struct Info {
     pub(super) replica_lines: Vec<ReplicaLine>,
     /// `min-replicas-to-write` is set.
     pub(super) needs_replicas: bool,
+    /// The server is a Redis before 6.2.7, whose scripts write in spite of `min-replicas-to-write`.
+    pub(crate) scripts_ignore_min_replicas: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -263,9 +265,11 @@ impl Info {
         let uptime = number("uptime_in_seconds")
             .map(Duration::from_secs)
             .filter(|uptime| *uptime < LONGEST_UPTIME && fields.contains_key("master_replid"));
-        // Dragonfly, Kvrocks and Garnet show a lag too, but theirs is an amount of data.
-        let has_lag_in_seconds =
-            !is_garnet && !is_kvrocks && !fields.contains_key("dragonfly_version");
+        // Dragonfly, Kvrocks and Garnet show a Redis version and a lag too. But the version says
+        // nothing about their code, and their lag is an amount of data.
+        let has_redis_code = !is_garnet && !is_kvrocks && !fields.contains_key("dragonfly_version");
+        let version = fields.get("redis_version").filter(|_| has_redis_code);
+        let version = version.and_then(|version| parse_version(version));
         Self {
             run_id: id("run_id").map(|id| (*id).into()),
             replid: id("master_replid").map(|id| (*id).into()),
@@ -301,9 +305,10 @@ impl Info {
             replicas: number("connected_slaves").unwrap_or_default(),
             replica_lines: (0..)
                 .map_while(|number| fields.get(&*format!("slave{number}")))
-                .map(|line| ReplicaLine::parse(line, has_lag_in_seconds))
+                .map(|line| ReplicaLine::parse(line, has_redis_code))
                 .collect(),
             needs_replicas: fields.contains_key("min_slaves_good_slaves"),
+            scripts_ignore_min_replicas: version.is_some_and(|version| version < [6, 2, 7]),
             eviction_policy: policy
                 .filter(|policy| {
                     policy.starts_with("volatile-")
@@ -313,6 +318,11 @@ impl Info {
                 .map(sanitize),
         }
     }
+}
+
+fn parse_version(text: &str) -> Option<[u32; 3]> {
+    let mut numbers = text.split(['.', '-']).map(|number| number.parse().ok());
+    Some([numbers.next()??, numbers.next()??, numbers.next()??])
 }
 
 #[cfg(test)]
