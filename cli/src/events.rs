@@ -1,4 +1,4 @@
-//! Stores the library's warnings and refusals, so that `run` needs no health check to learn them.
+//! Stores the library's warnings and refusals, so that a subcommand needs no health check for them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,8 @@ use redquorum::events::{Event, Topic};
 use redquorum::{LockError, RoundReport};
 
 use crate::exit::describe;
-use crate::risk::Risk;
+use crate::output::Output;
+use crate::risk::{AcceptedRisks, Risk};
 
 static WARNINGS: Mutex<Vec<Warning>> = Mutex::new(Vec::new());
 static NO_QUORUM: Mutex<Option<String>> = Mutex::new(None);
@@ -38,6 +39,7 @@ pub fn record(event: Event<'_>) {
                 Topic::Atomicity => Risk::Atomicity,
                 Topic::Eviction => Risk::Eviction,
                 Topic::Identity => Risk::Identity,
+                Topic::KeyPrefix => Risk::KeyPrefix,
                 _ => return,
             };
             let text = format!("{master}: {text}");
@@ -48,6 +50,16 @@ pub fn record(event: Event<'_>) {
 
 pub fn take_warnings() -> Vec<Warning> {
     std::mem::take(&mut lock(&WARNINGS))
+}
+
+/// Prints the new warnings that other clients may use other keys, whose locks a subcommand would
+/// miss. With `--verbose`, the library's log has already shown them.
+pub fn warn_of_other_keys(accepted: &AcceptedRisks, output: Output) {
+    for Warning { risk, text } in take_warnings() {
+        if risk == Risk::KeyPrefix && !output.verbose {
+            accepted.warn(risk, text, output);
+        }
+    }
 }
 
 /// The error of the request's last attempt, if that attempt found no quorum.

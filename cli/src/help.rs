@@ -56,14 +56,16 @@ Risks, by their names for --accept-risk:
                  accept this risk, `run` also stops warning that one address leads to
                  unrelated servers, which can give a lock two holders. `status --strict` still
                  fails if it finds such servers behind one host name.
+  key-prefix     Other clients may use other keys for the same locks. Either a master is a
+                 cluster node, whose keys get a hash tag in clients that have the setting
+                 `cluster`. Or `status` finds other clients, but none with the command's key
+                 prefix.
 
   `status` checks these:
   expiry         DEL is renamed on a master. That master may still record expiries as DEL in its
                  append-only file, and then can't restart from the file.
   failover       After a failover, the old primary can go on granting locks beside the new one.
   insecure       A URL has #insecure, so the server's certificate is not verified.
-  key-prefix     Other clients are connected, but none has the command's key prefix, so the
-                 command's prefix may be wrong.
   max-pause      max-pause is set, so a lock can get a second holder after a restart or failover.
   no-quarantine  The quarantine is off, so any lock can get a second holder after a restart or
                  failover.

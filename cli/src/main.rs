@@ -173,15 +173,15 @@ impl Arguments {
                 status::show(flags, &client(&config)?, &accepted, output).await
             }),
             Command::Who(who) => {
-                block_on(async { who.run(&self.client()?, settings, output).await })
+                self.judge_locks(async { who.run(&self.client()?, settings, output).await })
             }
             Command::List(list) => {
-                block_on(async { list.run(&self.client()?, settings, output).await })
+                self.judge_locks(async { list.run(&self.client()?, settings, output).await })
             }
             Command::Unlock(unlock) => {
-                block_on(async { unlock.run(&self.client()?, settings, output).await })
+                self.judge_locks(async { unlock.run(&self.client()?, settings, output).await })
             }
-            Command::Top(top) => block_on(top.run(settings, output)),
+            Command::Top(top) => self.judge_locks(top.run(settings, output)),
             Command::Completions { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(*shell, &mut Self::command(), "redquorum", &mut script);
@@ -201,13 +201,20 @@ impl Arguments {
         }
     }
 
+    /// Runs a subcommand that says which locks are held, and warns if it may have missed some.
+    fn judge_locks(&self, command: impl Future<Output = Result<u8, Exit>>) -> Result<u8, Exit> {
+        let status = block_on(command)?;
+        events::warn_of_other_keys(&self.settings.accepted_risks(), self.output);
+        Ok(status)
+    }
+
     fn client(&self) -> Result<Redlock, Exit> {
         client(&self.settings.config(self.output)?)
     }
 }
 
 fn client(config: &Config) -> Result<Redlock, Exit> {
-    let redlock = config.builder().build()?;
+    let redlock = config.builder().on_event(events::record).build()?;
     resources::check_for_client(&redlock, config)?;
     Ok(redlock)
 }

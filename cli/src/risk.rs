@@ -23,7 +23,7 @@ pub enum Risk {
     Identity,
     /// A master's certificate is not verified.
     Insecure,
-    /// All other clients have other key prefixes.
+    /// Other clients may use other keys, because of their key prefixes or a cluster's hash tags.
     KeyPrefix,
     /// A slow holder can share its lock after a restart.
     MaxPause,

@@ -108,8 +108,8 @@ pub struct Run {
     /// Print nothing if the lock is held or the job already ran. Faults are still reported, and so
     /// is a job with --once or --once-per that an earlier run blocks.
     ///
-    /// Also hides warnings of risks, except for three that the host which runs the job still
-    /// prints. Eviction: a master can evict the key of --once, --once-per or --min-hold. Calendar:
+    /// Also hides warnings of risks, except for these, which the host that runs the job still
+    /// prints. Key-prefix: other clients may use other keys. Eviction: a master can evict the key of --once, --once-per or --min-hold. Calendar:
     /// the period looks like a month or a year. Persistence: the masters are known to forget runs
     /// in a restart or a crash; this one is hidden for periods under a day. --accept-risk hides
     /// these too.
@@ -192,8 +192,7 @@ impl Run {
                 accepted.warn(Risk::Calendar, warning, output);
             }
         }
-        let leaves_key = is_held && leaves_key;
-        self.print_warnings(leaves_key, &accepted, output);
+        self.print_warnings(is_held, leaves_key, &accepted, output);
         let finished = match held {
             Ok(held) => {
                 let job = async {
@@ -231,7 +230,7 @@ impl Run {
             tracing::debug!(%error, "release");
         }
         // Masters that connected only after the quorum had answered may have added warnings.
-        self.print_warnings(leaves_key, &accepted, output);
+        self.print_warnings(is_held, leaves_key, &accepted, output);
         finished.map(FinishedJob::exit)
     }
 
@@ -245,19 +244,28 @@ impl Run {
         }
     }
 
-    /// Prints the new warnings about masters. With `--quiet`, it prints only the eviction warning,
-    /// and only if this host leaves a marker or minimum hold (`leaves_key`). Nobody would notice
-    /// the eviction of such a key. The other hosts stay silent, because cron mails all output.
-    fn print_warnings(&self, leaves_key: bool, accepted: &AcceptedRisks, output: Output) {
+    /// Prints the new warnings about masters. Because cron mails all output, `--quiet` leaves only
+    /// those of faults that nobody would notice, and only on the host that runs the job: other
+    /// clients use other keys, or a marker or minimum hold (`leaves_key`) can be evicted.
+    fn print_warnings(
+        &self,
+        is_held: bool,
+        leaves_key: bool,
+        accepted: &AcceptedRisks,
+        output: Output,
+    ) {
         if output.verbose {
             // With --verbose, the library's log has already shown these warnings.
             return;
         }
         for Warning { risk, text } in events::take_warnings() {
-            if leaves_key && risk == Risk::Eviction {
-                accepted.warn(risk, format!("{text}, or the job may run twice"), output);
-            } else if !self.quiet {
-                accepted.warn(risk, text, output);
+            match risk {
+                Risk::Eviction if is_held && leaves_key => {
+                    accepted.warn(risk, format!("{text}, or the job may run twice"), output);
+                }
+                Risk::KeyPrefix if is_held => accepted.warn(risk, text, output),
+                _ if !self.quiet => accepted.warn(risk, text, output),
+                _ => {}
             }
         }
     }

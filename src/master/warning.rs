@@ -48,7 +48,7 @@ pub enum Topic {
     Identity,
     /// The server's certificate is not verified.
     Insecure,
-    /// All other clients have other key prefixes.
+    /// Other clients may use other keys, because of their key prefixes or a cluster's hash tags.
     KeyPrefix,
     /// `max_pause` shortens the quarantine.
     MaxPause,

@@ -23,10 +23,11 @@ use redquorum::Redlock;
 use self::history::StatusRules;
 use self::sampler::Sampler;
 use self::view::{Dashboard, Health};
+use crate::events;
 use crate::exit::Exit;
 use crate::locks::refuse_cluster_nodes;
 use crate::output::{Output, json_line};
-use crate::resources::{self, Shortage};
+use crate::resources::Shortage;
 use crate::settings::{self, Settings};
 use crate::signals::Signals;
 use crate::stderr;
@@ -62,8 +63,7 @@ impl Top {
         let signals = signals.transpose().map_err(Shortage)?;
 
         let config = settings.config(output)?;
-        let redlock = config.builder().build()?;
-        resources::check_for_client(&redlock, &config)?;
+        let redlock = crate::client(&config)?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
         let rules = StatusRules {
             stuck_after: self.stuck_after,
@@ -74,7 +74,7 @@ impl Top {
         let view = Dashboard::new(key_prefix, prefix, &self.leader);
         match signals {
             Some(signals) => live::show(&redlock, sampler, view, signals).await,
-            None => self.print(&redlock, sampler, view, output).await,
+            None => self.print(&redlock, sampler, view, settings, output).await,
         }
     }
 
@@ -89,6 +89,7 @@ impl Top {
         redlock: &Redlock,
         mut sampler: Sampler<'_>,
         mut view: Dashboard,
+        settings: &Settings,
         output: Output,
     ) -> Result<u8, Exit> {
         let mut last_error = None;
@@ -96,6 +97,7 @@ impl Top {
             sampler.until_due().await;
             let (outcome, masters) = tokio::join!(sampler.sample(), redlock.masters());
             refuse_cluster_nodes(&masters)?;
+            events::warn_of_other_keys(&settings.accepted_risks(), output);
             last_error = outcome.as_ref().err().cloned();
             view.update(outcome)?;
             view.health = Some(Health::from(&masters));

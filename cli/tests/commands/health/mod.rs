@@ -2,6 +2,7 @@
 
 mod accept_risk;
 mod clients;
+mod cluster_node;
 mod eviction_warning;
 mod strict;
 

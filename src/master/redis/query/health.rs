@@ -7,6 +7,7 @@ use crate::core::Ttl;
 use crate::master::redis::link::Link;
 use crate::master::redis::session::Session;
 use crate::master::redis::session::write_probe::probe_writes;
+use crate::master::redis::voter::CLUSTER_NODE_WARNING;
 use crate::master::redis::wire::faults;
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::refused::{NO_UPKEEP, RefusedCommands};
@@ -124,6 +125,10 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
                     }
                     for warning in features.into_iter().filter(|_| fault.is_none()) {
                         state.warn(Topic::Permissions, warning);
+                    }
+                    // A node that lacks some slots has a fault instead.
+                    if fault.is_none() && session.is_cluster_node_used_alone() {
+                        state.warn(Topic::KeyPrefix, CLUSTER_NODE_WARNING);
                     }
                     match fault {
                         None => state.setup = Some(setup),

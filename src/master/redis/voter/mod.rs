@@ -37,6 +37,10 @@ use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
 use crate::settings::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
 
+/// With `cluster`, each key gets a hash tag before it, which acts like another key prefix.
+pub(crate) const CLUSTER_NODE_WARNING: &str = "it is a cluster node, so clients that have it in their `cluster` setting use other \
+    keys, and can hold the same lock: move it from `masters` to `cluster` in all clients";
+
 /// What one `Redlock` knows about the servers behind one master, shared by all connections.
 pub(crate) struct MasterInfo {
     pub(crate) eligibility: Eligibility,
@@ -156,6 +160,9 @@ impl MasterInfo {
         warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
         if self.has_met_unrelated_server(&info, asked) {
             warnings.push((Topic::Identity, UNRELATED_SERVERS_WARNING.into()));
+        }
+        if info.is_cluster_node && self.route.slot().is_none() {
+            warnings.push((Topic::KeyPrefix, CLUSTER_NODE_WARNING.into()));
         }
         // Read the time after the replies, so that the server is at least as old as they report.
         let mut status =
