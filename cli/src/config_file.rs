@@ -8,6 +8,7 @@ use std::path::Path;
 use redquorum::Config;
 
 use crate::exit::Exit;
+use crate::stray;
 
 const MAX_BYTES: u64 = 1 << 20;
 
@@ -17,6 +18,9 @@ pub fn read(path: &Path) -> Result<Config, Exit> {
         return Err(Exit::Usage(
             "--config takes a file; use --masters for URLs".to_owned(),
         ));
+    }
+    if let Some(cause) = stray::explain_missing_file(path) {
+        return Err(Exit::Usage(cause));
     }
     let config = load(path).and_then(decode).and_then(|text| parse(&text));
     config.map_err(|reason| Exit::Usage(format!("{name}: {reason}")))

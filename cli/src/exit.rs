@@ -13,6 +13,7 @@ use rustix::io::Errno;
 use thiserror::Error;
 
 use crate::resources::Shortage;
+use crate::stray;
 
 /// The section of `--help` on exit statuses.
 pub const HELP: &str = "\
@@ -39,7 +40,7 @@ pub const BLOCKED: &str = "blocked";
 
 #[derive(Debug, Error)]
 pub enum Exit {
-    #[error(transparent)]
+    #[error("{}", describe_config(.0))]
     Config(#[from] ConfigError),
     #[error("{0}")]
     Usage(String),
@@ -166,6 +167,14 @@ fn describe_survivors(survivors: &[Pid]) -> String {
         "the job is still running because it can't be killed (pid {})",
         pids.join(", ")
     )
+}
+
+fn describe_config(error: &ConfigError) -> String {
+    let cause = match error {
+        ConfigError::File { path, .. } => stray::explain_missing_file(path),
+        _ => None,
+    };
+    cause.unwrap_or_else(|| error.to_string())
 }
 
 #[cfg(test)]

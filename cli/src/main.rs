@@ -23,6 +23,7 @@ mod settings;
 mod signals;
 mod status;
 mod stderr;
+mod stray;
 mod top;
 mod usage;
 mod waiting;
@@ -169,8 +170,7 @@ impl Arguments {
             }
             Command::Status(flags) => block_on(async {
                 let config = settings.config(output)?;
-                let accepted = settings.accepted_risks();
-                status::show(flags, &client(&config)?, &accepted, output).await
+                status::show(flags, &client(&config)?, settings, output).await
             }),
             Command::Who(who) => {
                 self.judge_locks(async { who.run(&self.client()?, settings, output).await })
@@ -209,7 +209,9 @@ impl Arguments {
     }
 
     fn client(&self) -> Result<Redlock, Exit> {
-        client(&self.settings.config(self.output)?)
+        let config = self.settings.config(self.output)?;
+        self.settings.warn_of_odd_prefix(self.output);
+        client(&config)
     }
 }
 

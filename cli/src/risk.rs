@@ -6,6 +6,7 @@ use std::fmt::Display;
 use redquorum::events::Topic;
 
 use crate::output::Output;
+use crate::stray;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Risk {
@@ -29,6 +30,8 @@ pub enum Risk {
     MaxPause,
     /// Any holder can share its lock after a restart.
     NoQuarantine,
+    /// The key prefix has characters that are probably there by mistake.
+    OddPrefix,
     /// A master forbids what some features need.
     Permissions,
     /// The masters may forget a run in a restart or a crash.
@@ -38,7 +41,7 @@ pub enum Risk {
 }
 
 impl Risk {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Atomicity,
         Self::Calendar,
         Self::Eviction,
@@ -49,6 +52,7 @@ impl Risk {
         Self::KeyPrefix,
         Self::MaxPause,
         Self::NoQuarantine,
+        Self::OddPrefix,
         Self::Permissions,
         Self::Persistence,
         Self::Sentinels,
@@ -83,6 +87,7 @@ impl Risk {
             Self::KeyPrefix => "key-prefix",
             Self::MaxPause => "max-pause",
             Self::NoQuarantine => "no-quarantine",
+            Self::OddPrefix => "odd-prefix",
             Self::Permissions => "permissions",
             Self::Persistence => "persistence",
             Self::Sentinels => "sentinels",
@@ -107,7 +112,10 @@ impl AcceptedRisks {
     /// Parses names that are separated by commas or spaces.
     pub fn parse(list: &str) -> Result<Self, String> {
         let names = list.split(',').flat_map(str::split_whitespace);
-        names.map(Risk::parse).collect::<Result<_, _>>().map(Self)
+        let risks = names.map(Risk::parse).collect::<Result<_, _>>();
+        risks
+            .map(Self)
+            .map_err(|error| stray::explain_error(list, error))
     }
 
     /// The risks of all lists together, or `None` if they name none.

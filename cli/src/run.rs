@@ -109,10 +109,10 @@ pub struct Run {
     /// is a job with --once or --once-per that an earlier run blocks.
     ///
     /// Also hides warnings of risks, except for these, which the host that runs the job still
-    /// prints. Key-prefix: other clients may use other keys. Eviction: a master can evict the key of --once, --once-per or --min-hold. Calendar:
-    /// the period looks like a month or a year. Persistence: the masters are known to forget runs
-    /// in a restart or a crash; this one is hidden for periods under a day. --accept-risk hides
-    /// these too.
+    /// prints. Key-prefix and odd-prefix: other clients may use other keys. Eviction: a master can
+    /// evict the key of --once, --once-per or --min-hold. Calendar: the period looks like a month or
+    /// a year. Persistence: the masters are known to forget runs in a restart or a crash; this one
+    /// is hidden for periods under a day. --accept-risk hides these too.
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments. For a command line, write: -- sh -c 'a && b'
@@ -138,6 +138,9 @@ impl Run {
     ) -> Result<u8, Exit> {
         let config = &self.without_zero_wait(config);
         let mut signals = Signals::listen().map_err(Shortage)?;
+        if !self.quiet {
+            settings.warn_of_odd_owner(output);
+        }
         let once = OnceJob::new(&self.name, &self.once, settings);
         let once = once.as_ref();
         let redlock = self.build_client(config, once)?;
@@ -188,6 +191,7 @@ impl Run {
         // With --quiet only the host that runs the job warns, because cron mails all output.
         if is_held || !self.quiet {
             self.warn_of_relative_path(output);
+            settings.warn_of_odd_prefix(output);
             if let Some(warning) = once.and_then(OnceJob::calendar_warning) {
                 accepted.warn(Risk::Calendar, warning, output);
             }

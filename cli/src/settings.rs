@@ -15,10 +15,13 @@ use crate::config_file;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::quote::quote;
-use crate::risk::AcceptedRisks;
+use crate::risk::{AcceptedRisks, Risk};
+use crate::stray::{self, REMEDY};
 
 /// The library's default TTL.
 pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
+const KEY_PREFIX: &str = "REDQUORUM_KEY_PREFIX";
 
 // Paths are `OsString`s because clap refuses an empty `PathBuf`, and an empty variable must count
 // as unset.
@@ -157,6 +160,11 @@ impl Settings {
         if self.no_quarantine {
             config.restart_quarantine = Some(false);
         }
+        if self.masters.iter().any(|list| stray::has_comment(list)) {
+            return Err(Exit::Usage(format!(
+                "the list of masters has a comment; {REMEDY}"
+            )));
+        }
         let has_groups = !config.sentinel.is_empty() || config.cluster.is_some();
         if self.masters.iter().any(|list| !list.trim().is_empty()) {
             config.masters.clone_from(&self.masters);
@@ -187,19 +195,51 @@ impl Settings {
         self.prefix_in_effect.get().map_or("", String::as_str)
     }
 
+    /// The warning if the key prefix has stray characters. They are not removed, because all clients
+    /// of a fleet may have them, and would no longer exclude this one.
+    pub fn odd_prefix_warning(&self) -> Option<String> {
+        let prefix = self.prefix_in_effect();
+        let stray = stray::find(prefix).or(prefix.contains(' ').then_some("a space"))?;
+        let source = match std::env::var(KEY_PREFIX) {
+            _ if self.key_prefix.is_some() => "--key-prefix",
+            Ok(variable) if variable == prefix => KEY_PREFIX,
+            _ => "the config file",
+        };
+        Some(format!(
+            "the key prefix {prefix:?} has {stray}, so a client without that can hold the same lock: \
+             correct it in {source}, unless all clients have exactly this prefix"
+        ))
+    }
+
+    pub fn warn_of_odd_prefix(&self, output: Output) {
+        if let Some(warning) = self.odd_prefix_warning() {
+            self.accepted_risks().warn(Risk::OddPrefix, warning, output);
+        }
+    }
+
+    /// Any label is valid, so only the variable is checked, which may come from an env file.
+    pub fn warn_of_odd_owner(&self, output: Output) {
+        if let Ok(owner) = std::env::var("REDQUORUM_OWNER")
+            && self.owner.as_ref() == Some(&owner)
+            && let Some(stray) = stray::find(&owner)
+        {
+            output.notice(format!(
+                "warning: the label {owner:?} in REDQUORUM_OWNER has {stray}; {REMEDY}"
+            ));
+        }
+    }
+
     /// The key of a lock, without the hash tag that precedes the key on a cluster.
     pub fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix_in_effect())
     }
 
     fn key_prefix(&self) -> Result<Option<String>, Exit> {
-        match std::env::var("REDQUORUM_KEY_PREFIX") {
+        match std::env::var(KEY_PREFIX) {
             _ if self.key_prefix.is_some() => Ok(self.key_prefix.clone()),
             Ok(prefix) => Ok(Some(prefix).filter(|prefix| !prefix.is_empty())),
             Err(VarError::NotPresent) => Ok(None),
-            Err(VarError::NotUnicode(_)) => {
-                Err(Exit::Usage("REDQUORUM_KEY_PREFIX is not UTF-8".to_owned()))
-            }
+            Err(VarError::NotUnicode(_)) => Err(Exit::Usage(format!("{KEY_PREFIX} is not UTF-8"))),
         }
     }
 
@@ -301,7 +341,8 @@ pub fn time_limit(text: &str) -> Result<Duration, String> {
 }
 
 fn parse_as_setting<T>(key: &str, text: &str, get: fn(Config) -> Option<T>) -> Result<T, String> {
-    let config = serde_json::from_value(json!({ key: text })).map_err(|error| error.to_string())?;
+    let config = serde_json::from_value(json!({ key: text }))
+        .map_err(|error| stray::explain_error(text, error.to_string()))?;
     get(config).ok_or_else(|| "it is empty".to_owned())
 }
 

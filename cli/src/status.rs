@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::exit::{Exit, UNACCEPTED, UNAVAILABLE};
 use crate::output::Output;
 use crate::risk::{AcceptedRisks, Risk};
+use crate::settings::Settings;
 
 const NO_QUARANTINE: &str = "the quarantine is off, so a restart can give a lock two holders: \
     remove --no-quarantine, `restart-quarantine = false` and a URL's `restart_quarantine=false`";
@@ -35,10 +36,14 @@ struct Unaccepted {
 }
 
 impl Unaccepted {
-    fn among(warnings: &[Warning], redlock: &Redlock, accepted: &AcceptedRisks) -> Vec<Self> {
+    fn among(warnings: &[Warning], redlock: &Redlock, settings: &Settings) -> Vec<Self> {
         let mut all = Vec::from_iter(warnings.iter().map(|warning| Self {
             risk: warning.topic.and_then(Risk::of),
             text: warning.text.clone(),
+        }));
+        all.extend(settings.odd_prefix_warning().map(|text| Self {
+            risk: Some(Risk::OddPrefix),
+            text,
         }));
         if !redlock.has_restart_quarantine() {
             all.push(Self {
@@ -46,6 +51,7 @@ impl Unaccepted {
                 text: NO_QUARANTINE.to_owned(),
             });
         }
+        let accepted = settings.accepted_risks();
         all.retain(|warning| !warning.risk.is_some_and(|risk| accepted.contains(risk)));
         all
     }
@@ -65,7 +71,7 @@ impl Unaccepted {
 pub async fn show(
     flags: &Status,
     redlock: &Redlock,
-    accepted: &AcceptedRisks,
+    settings: &Settings,
     output: Output,
 ) -> Result<u8, Exit> {
     let states = redlock.masters().await;
@@ -80,7 +86,8 @@ pub async fn show(
         clients.warnings_with_topics.clone(),
     ]
     .concat();
-    let unaccepted = Unaccepted::among(&warnings, redlock, accepted);
+    let unaccepted = Unaccepted::among(&warnings, redlock, settings);
+    let odd_prefix = settings.odd_prefix_warning();
     let json = json!({
         "clients": clients.groups.iter().map(group_json).collect::<Value>(),
         "clients_faults": faults,
@@ -93,16 +100,17 @@ pub async fn show(
         "tolerance": states.tolerance(),
         "unaccepted": unaccepted.iter().map(Unaccepted::json).collect::<Value>(),
         "unknown_connections": clients.unknown_connections,
-        "warnings": warnings.iter().map(Warning::to_string).collect::<Value>(),
+        "warnings": warnings.iter().map(Warning::to_string).chain(odd_prefix.clone()).collect::<Value>(),
     });
     let mut lines: Vec<_> = states.to_string().lines().map(str::to_owned).collect();
     // The summary stays the last line.
     let summary = lines.pop();
     lines.extend(describe_clients(&clients, states.masters()));
+    lines.extend(odd_prefix.map(|text| format!("warning: {text}")));
     output.result(json, lines.into_iter().chain(summary))?;
     let mut status = 0;
     for warning in unaccepted.iter().filter(|_| flags.strict) {
-        warning.print(accepted, output);
+        warning.print(&settings.accepted_risks(), output);
         status = UNACCEPTED;
     }
     Ok(if states.has_quorum() {

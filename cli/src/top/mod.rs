@@ -63,6 +63,7 @@ impl Top {
         let signals = signals.transpose().map_err(Shortage)?;
 
         let config = settings.config(output)?;
+        settings.warn_of_odd_prefix(output);
         let redlock = crate::client(&config)?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
         let rules = StatusRules {

@@ -4,6 +4,7 @@
 //! and `status` name the cause once, show no secret, and give a remedy that works.
 
 mod ambiguous_host;
+mod env_files;
 pub mod helpers;
 mod urls;
 mod wrong_server;

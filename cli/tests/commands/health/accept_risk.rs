@@ -109,7 +109,7 @@ async fn an_unknown_risk_is_refused_with_the_known_ones() {
         host.read("config.toml") + "accept-risk = ['hunter2']",
     );
     let known = "atomicity, calendar, eviction, expiry, failover, identity, insecure, key-prefix, \
-                 max-pause, no-quarantine, permissions, persistence, sentinels";
+                 max-pause, no-quarantine, odd-prefix, permissions, persistence, sentinels";
     for (command, status, place) in [
         ("redquorum --accept-risk eviction,all", 2, "--accept-risk"),
         ("REDQUORUM_ACCEPT_RISK=all redquorum", 2, "'all'"),

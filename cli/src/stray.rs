@@ -1,0 +1,54 @@
+//! Recognises characters that an env file has left in a value. Unlike a shell, many readers of such
+//! files keep quotes, comments, spaces and the carriage returns of Windows.
+
+use std::path::Path;
+
+pub const REMEDY: &str =
+    "write the bare value, since an env file can pass on all that follows the =";
+
+const QUOTES: [char; 6] = ['"', '\'', '‘', '’', '“', '”'];
+
+/// Names what is probably not meant to be a part of the value. Never quotes the value.
+pub fn find(value: &str) -> Option<&'static str> {
+    Some(if has_comment(value) {
+        "a comment"
+    } else if value.trim().starts_with(QUOTES) || value.trim().ends_with(QUOTES) {
+        "quotes"
+    } else if value.contains('\r') {
+        "a carriage return"
+    } else if value.contains('\n') {
+        "a line end"
+    } else if value.trim_matches([' ', '\t']) != value {
+        "white space at its start or end"
+    } else if value.contains(is_invisible) {
+        "an invisible character"
+    } else {
+        return None;
+    })
+}
+
+pub fn has_comment(value: &str) -> bool {
+    value.contains(" #") || value.contains("\t#")
+}
+
+fn is_invisible(character: char) -> bool {
+    character.is_control()
+        || (character.is_whitespace() && character != ' ')
+        || matches!(
+            character,
+            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}'
+        )
+}
+
+/// Explains why a value can't be parsed. White space around it is never the cause.
+pub fn explain_error(value: &str, error: String) -> String {
+    find(value.trim()).map_or(error, |stray| format!("it has {stray}; {REMEDY}"))
+}
+
+/// Explains why there is no such file, if its name has stray characters.
+pub fn explain_missing_file(path: &Path) -> Option<String> {
+    let stray = find(path.to_str()?).filter(|_| !path.exists())?;
+    Some(format!(
+        "there is no file {path:?}, and that name has {stray}; {REMEDY}"
+    ))
+}

@@ -1,0 +1,134 @@
+//! Each variable as env files deliver it gives the clean result, or a message with the cause.
+
+use crate::shell::{Host, Ran, quoted};
+
+/// What comes before and after the value, and the words that name it.
+const FORMS: [(&str, &str, &str); 11] = [
+    ("", "\r", "a carriage return"),
+    ("", "\r\n", "a carriage return"),
+    ("", "\n", "a line end"),
+    ("\"", "\"", "quotes"),
+    ("'", "'", "quotes"),
+    ("\"", "\"\r", "quotes"),
+    (" ", "", "white space"),
+    ("", " ", "white space"),
+    ("", "\t", "white space"),
+    ("", " # production", "a comment"),
+    ("", "\t#production", "a comment"),
+];
+
+const STRICT: &str = "redquorum status --strict --accept-risk no-quarantine";
+
+async fn with_variable(host: &Host, name: &str, value: &str, command: &str) -> Ran {
+    let script = format!("REDQUORUM_{name}={} {command}", quoted(value));
+    host.run(&script).await
+}
+
+#[tokio::test]
+async fn each_variable_gives_the_clean_result_or_names_the_cause() {
+    let (host, fleet) = Host::with_masters(1).await;
+    fleet[0]
+        .run("ACL SETUSER app on >hunter2 ~* &* +@all")
+        .await;
+    host.write("password", "hunter2");
+    let url = format!("redis://app:hunter2@{}", fleet[0].addr());
+    let login = format!("redquorum -m redis://app@{} run a -- true", fleet[0].addr());
+    let tls = format!("redquorum -m rediss://{} status", fleet[0].addr());
+    let key = format!("{tls} --tls-cert-file certificate");
+    let authority = crate::support::authority::Authority::new();
+    std::fs::copy(authority.certificate("here"), host.path("certificate")).unwrap();
+    let run = "redquorum run a -- true";
+    let status = "redquorum status";
+    let quarantined = format!("redquorum --config= -m {url} status");
+    let strict = "redquorum status --strict";
+    let who = "redquorum run a -- redquorum who a";
+    // The last column shows that the value was understood. No form of a path is.
+    let rows = [
+        (
+            "ACCEPT_RISK",
+            "no-quarantine",
+            strict,
+            Some("1 of 1 masters"),
+        ),
+        ("CONFIG", "config.toml", run, None),
+        ("KEY_PREFIX", "lock:", run, None),
+        ("MASTERS", &url, status, Some("1 of 1 masters")),
+        ("MAX_PAUSE", "3s", &quarantined, Some("`max_pause` is 3s")),
+        (
+            "MAX_TTL",
+            "2s",
+            "redquorum run a --ttl 3s -- true",
+            Some("max_ttl of 2s"),
+        ),
+        ("OWNER", "web-1", who, None),
+        ("PASSWORD_FILE", "password", &login, None),
+        ("SENTINEL_PASSWORD_FILE", "password", run, None),
+        ("TLS_CA_FILE", "certificate", &tls, None),
+        ("TLS_CERT_FILE", "certificate", &tls, None),
+        ("TLS_KEY_FILE", "certificate", &key, None),
+    ];
+    let help = host.run("redquorum --help").await.out;
+    let variables = help.split("REDQUORUM_").skip(1);
+    for rest in variables {
+        assert!(rows.iter().any(|row| rest.starts_with(row.0)), "{rest}");
+    }
+
+    let mut flaws = Vec::new();
+    for (name, value, command, understood) in rows {
+        if name.starts_with("TLS") && !cfg!(feature = "tls") {
+            continue;
+        }
+        let clean = with_variable(&host, name, value, command).await;
+        for (before, after, cause) in FORMS {
+            let value = format!("{before}{value}{after}");
+            let ran = with_variable(&host, name, &value, command).await;
+            let said = format!("{}{}", ran.out, ran.err);
+            let is_clean =
+                ran.status == clean.status && understood.is_some_and(|text| said.contains(text));
+            if !(is_clean || ran.err.contains(cause)) || said.contains("hunter2") {
+                flaws.push(format!("{name}={value:?}: {:?} {}", ran.status, ran.err));
+            }
+        }
+    }
+    assert!(flaws.is_empty(), "{}", flaws.join("\n"));
+}
+
+#[tokio::test]
+async fn an_odd_key_prefix_is_used_as_it_is_and_shown_in_a_warning() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let prefixes = FORMS.map(|(before, after, _)| format!("{before}lock:{after}"));
+    let others = ["\r", "\"\"", "my lock:", "\u{feff}lock:", "lock:\u{a0}"];
+    for prefix in prefixes.iter().map(String::as_str).chain(others) {
+        let shown = format!("warning: the key prefix {prefix:?} has ");
+        let run = "redquorum run a --quiet --min-hold 1h -- true";
+        let ran = with_variable(&host, "KEY_PREFIX", prefix, run).await;
+        ran.gave(0, &shown).gave(0, "REDQUORUM_KEY_PREFIX");
+        assert!(fleet[0].get(format!("{prefix}a")).await.is_some());
+        let strict = with_variable(&host, "KEY_PREFIX", prefix, STRICT).await;
+        strict.gave(78, &shown).gave(78, ",odd-prefix)");
+    }
+    for prefix in ["lock:", "app:{lock}:", "bob's#1:", "锁:"] {
+        let strict = with_variable(&host, "KEY_PREFIX", prefix, STRICT).await;
+        strict.gave(0, "").without("the key prefix");
+    }
+}
+
+#[tokio::test]
+async fn each_subcommand_warns_of_an_odd_key_prefix_unless_it_is_accepted() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let config = host.read("config.toml") + "key-prefix = 'lock: '";
+    host.write("config.toml", config);
+    let warning = r#"the key prefix "lock: " has"#;
+    for command in ["run a -- true", "who a", "list", "unlock a -y", "top -n 1"] {
+        let ran = host.run(&format!("redquorum {command}")).await;
+        let ran = ran.gave(0, "the config file");
+        assert_eq!(ran.err.matches(warning).count(), 1, "{command}: {ran:?}");
+        let accepted = format!("redquorum --accept-risk odd-prefix {command}");
+        host.run(&accepted).await.gave(0, "").without(warning);
+    }
+    let accepted = host.run(&format!("{STRICT},odd-prefix")).await;
+    assert_eq!(accepted.gave(0, warning).err, "");
+    let json = host.run(&format!("{STRICT} --json")).await.json();
+    assert_eq!(json["unaccepted"][0]["risk"], "odd-prefix");
+    assert_eq!(json["unaccepted"][0]["warning"], json["warnings"][0]);
+}
