@@ -81,9 +81,9 @@ pub struct Run {
     /// Forward signals such as SIGTERM to the program alone, so that it can stop its own workers.
     ///
     /// Use it for a daemon such as Celery, whose workers lose their tasks if they get the signal
-    /// too. The lock is extended for as long as the program takes to stop. After SIGTERM or SIGINT,
-    /// any processes that it leaves get SIGTERM, and SIGKILL 10s later. A lost lock and
-    /// --time-limit still end the whole job.
+    /// too. The lock is extended for as long as the program takes to stop. Any processes that it
+    /// leaves get SIGTERM, and SIGKILL 10s later. They stay, with a warning, only if it exits with 0
+    /// and the command has seen no signal. A lost lock and --time-limit still end the whole job.
     ///
     /// A wrapper script must start the daemon with `exec`, or the script gets the signals instead.
     /// If the job has the terminal, Ctrl-C still reaches its whole process group. Under systemd,
@@ -108,11 +108,11 @@ pub struct Run {
     /// Print nothing if the lock is held or the job already ran. Faults are still reported, and so
     /// is a job with --once or --once-per that an earlier run blocks.
     ///
-    /// Also hides warnings of risks, except for three that the host which runs the job still
-    /// prints. Eviction: a master can evict the key of --once, --once-per or --min-hold. Calendar:
-    /// the period looks like a month or a year. Persistence: the masters are known to forget runs
-    /// in a restart or a crash; this one is hidden for periods under a day. --accept-risk hides
-    /// these too.
+    /// Also hides warnings of risks, except for these, which the host that runs the job still
+    /// prints. Key-prefix and odd-prefix: other clients may use other keys. Eviction: a master can
+    /// evict the key of --once, --once-per or --min-hold. Calendar: the period looks like a month or
+    /// a year. Persistence: the masters are known to forget runs in a restart or a crash; this one
+    /// is hidden for periods under a day. --accept-risk hides these too.
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments. For a command line, write: -- sh -c 'a && b'
@@ -138,6 +138,9 @@ impl Run {
     ) -> Result<u8, Exit> {
         let config = &self.without_zero_wait(config);
         let mut signals = Signals::listen().map_err(Shortage)?;
+        if !self.quiet {
+            settings.warn_of_odd_owner(output);
+        }
         let once = OnceJob::new(&self.name, &self.once, settings);
         let once = once.as_ref();
         let redlock = self.build_client(config, once)?;
@@ -188,12 +191,12 @@ impl Run {
         // With --quiet only the host that runs the job warns, because cron mails all output.
         if is_held || !self.quiet {
             self.warn_of_relative_path(output);
+            settings.warn_of_odd_prefix(output);
             if let Some(warning) = once.and_then(OnceJob::calendar_warning) {
                 accepted.warn(Risk::Calendar, warning, output);
             }
         }
-        let leaves_key = is_held && leaves_key;
-        self.print_warnings(leaves_key, &accepted, output);
+        self.print_warnings(is_held, leaves_key, &accepted, output);
         let finished = match held {
             Ok(held) => {
                 let job = async {
@@ -231,7 +234,7 @@ impl Run {
             tracing::debug!(%error, "release");
         }
         // Masters that connected only after the quorum had answered may have added warnings.
-        self.print_warnings(leaves_key, &accepted, output);
+        self.print_warnings(is_held, leaves_key, &accepted, output);
         finished.map(FinishedJob::exit)
     }
 
@@ -245,19 +248,28 @@ impl Run {
         }
     }
 
-    /// Prints the new warnings about masters. With `--quiet`, it prints only the eviction warning,
-    /// and only if this host leaves a marker or minimum hold (`leaves_key`). Nobody would notice
-    /// the eviction of such a key. The other hosts stay silent, because cron mails all output.
-    fn print_warnings(&self, leaves_key: bool, accepted: &AcceptedRisks, output: Output) {
+    /// Prints the new warnings about masters. Because cron mails all output, `--quiet` leaves only
+    /// those of faults that nobody would notice, and only on the host that runs the job: other
+    /// clients use other keys, or a marker or minimum hold (`leaves_key`) can be evicted.
+    fn print_warnings(
+        &self,
+        is_held: bool,
+        leaves_key: bool,
+        accepted: &AcceptedRisks,
+        output: Output,
+    ) {
         if output.verbose {
             // With --verbose, the library's log has already shown these warnings.
             return;
         }
         for Warning { risk, text } in events::take_warnings() {
-            if leaves_key && risk == Risk::Eviction {
-                accepted.warn(risk, format!("{text}, or the job may run twice"), output);
-            } else if !self.quiet {
-                accepted.warn(risk, text, output);
+            match risk {
+                Risk::Eviction if is_held && leaves_key => {
+                    accepted.warn(risk, format!("{text}, or the job may run twice"), output);
+                }
+                Risk::KeyPrefix if is_held => accepted.warn(risk, text, output),
+                _ if !self.quiet => accepted.warn(risk, text, output),
+                _ => {}
             }
         }
     }
