@@ -28,7 +28,7 @@ fn assert_shows(page: &str, examples: &[&str]) {
 fn it_shows_the_code_of_the_examples() {
     assert_shows(include_str!("../../README.md"), &[BASIC]);
     assert_shows(include_str!("../../docs/guide.md"), &[INTERRUPTED]);
-    assert_shows(include_str!("../../docs/jobs.md"), &[JOB, LEADER]);
+    assert_shows(include_str!("../../docs/jobs.md"), &[CHECKOUT, JOB, LEADER]);
 }
 
 #[test]
