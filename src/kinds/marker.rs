@@ -301,9 +301,13 @@ fn replace_copies(
     swaps: &[Arc<Command>; 2],
 ) -> impl Future<Output = ()> + use<> {
     let limit = limit_for_all(masters);
-    let sent = swaps
-        .clone()
-        .map(|swap| (Replies::send(masters, &swap), swap));
+    let sent = swaps.clone().map(|swap| {
+        let mut replies = Replies::send(masters, &swap);
+        // A late commit has made its master silent. Both swaps must follow that commit, and come
+        // before the release of the job's lock, which wakes the next request.
+        replies.ask_skipped(replies.silent());
+        (replies, swap)
+    });
     async move {
         for (mut replies, swap) in sent {
             replies.await_reachable(limit, Some(&swap), |_| false).await;

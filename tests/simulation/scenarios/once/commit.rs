@@ -87,9 +87,13 @@ fn s25_a_commit_that_was_lost_with_a_connection_and_taken_back_makes_nobody_skip
     assert!(matches!(outcome, Ok(Ok(Outcome::Ran(())))), "{outcome:?}");
 }
 
-/// Requests the job as client 0, loses all that this client sends for `loss` once the marker is
-/// pending, and drops the request after 300 ms.
-fn lose_commit_and_give_up(sim: &mut Simulation, max_pause: Option<Duration>, loss: u64) {
+/// Requests the job as client 0, gives its paths the flaw for `millis` once the marker is pending,
+/// and drops the request after 300 ms. Afterwards the client is farther from the masters than others.
+fn lose_commit_and_give_up(
+    sim: &mut Simulation,
+    max_pause: Option<Duration>,
+    (flaw, millis): (Flaw, u64),
+) {
     let world = sim.world.clone();
     sim.scheduler.start(0, async move {
         let redlock = match max_pause {
@@ -104,7 +108,9 @@ fn lose_commit_and_give_up(sim: &mut Simulation, max_pause: Option<Duration>, lo
     let marker = job(0, false).markers(0, now()).remove(0).name;
     let is_pending = |master: &Master| master.token(&marker).is_some();
     let lost_at = run_until_true(sim, 0..60, |sim| sim.world.masters.iter().all(is_pending));
-    for (time, flaw) in [(lost_at, Flaw::DEAF), (lost_at + loss, Flaw::default())] {
+    // Held paths would also keep back the replies, without which no commit is sent.
+    let lost_at = lost_at + u64::from(flaw.held);
+    for (time, flaw) in [(lost_at, flaw), (lost_at + millis, Flaw::delayed(ms(20)))] {
         sim.run_until(time);
         for master in 0..sim.world.masters.len() {
             sim.world.network().set_path(0, master, flaw);
@@ -119,31 +125,43 @@ fn was_ever_committed(sim: &Simulation) -> bool {
     !masters.all(|master| master.always(&marker, BEGIN, now(), is_pending))
 }
 
-#[test]
-fn s25_a_commit_that_was_taken_back_is_not_sent_again() {
+/// Client 1 waits for the job whose commit client 0 takes back, and must run it.
+fn assert_next_request_runs(flaw: Flaw) {
     for masters in [1, 3, 5] {
         for start in [Simulation::of, with_two_sets] {
-            for loss in [350, 500, 2_000] {
+            for millis in [350, 500, 2_000] {
                 let mut sim = start(masters);
                 let world = sim.world.clone();
                 let mut outcome = sim.start(1, async move |redlock| {
                     sleep(ms(100)).await;
                     request_job((&world, redlock, 1), Wait::Forever).await
                 });
-                lose_commit_and_give_up(&mut sim, None, loss);
-                while !was_ever_committed(&sim) {
-                    assert!(now() < ms(15_000), "nobody commits");
+                lose_commit_and_give_up(&mut sim, None, (flaw, millis));
+                let outcome = loop {
+                    assert!(now() < ms(15_000), "the request does not end");
                     sim.scheduler.step().unwrap();
-                }
-                sim.scheduler.run_for(ms(100)).unwrap();
-                let outcome = outcome.try_recv();
+                    if let Ok(outcome) = outcome.try_recv() {
+                        break outcome;
+                    }
+                };
                 assert!(
-                    matches!(outcome, Ok(Ok(Outcome::Ran(())))),
-                    "{masters} masters, {loss} ms: {outcome:?}"
+                    matches!(outcome, Ok(Outcome::Ran(()))),
+                    "{masters} masters, {millis} ms: {outcome:?}"
                 );
             }
         }
     }
+}
+
+#[test]
+fn s25_a_commit_that_was_taken_back_is_not_sent_again() {
+    assert_next_request_runs(Flaw::DEAF);
+}
+
+/// TCP delivers the commit after all, together with the release of the job's lock.
+#[test]
+fn s25_a_commit_that_arrives_late_is_taken_back_before_the_lock_is_released() {
+    assert_next_request_runs(Flaw::HELD);
 }
 
 /// A client with `max_pause` repeats its recent releases on a new server.
@@ -151,7 +169,7 @@ fn s25_a_commit_that_was_taken_back_is_not_sent_again() {
 fn s25_a_commit_that_was_taken_back_is_not_sent_to_a_server_that_has_missed_that() {
     for max_pause in [None, Some(ms(3_000))] {
         let mut sim = Simulation::of(1);
-        lose_commit_and_give_up(&mut sim, max_pause, 500);
+        lose_commit_and_give_up(&mut sim, max_pause, (Flaw::DEAF, 500));
         sim.run_until(4_000);
         sim.world.kill(0);
         sim.world.masters[0].go_on(&sim.world, Next::Restarted, Kept::AllBut(ms(3_800)));
