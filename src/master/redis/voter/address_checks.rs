@@ -70,6 +70,13 @@ impl Replicas {
         self.live() < before.live() || before.lines.iter().any(is_lost)
     }
 
+    /// Whether the server no longer lists a replica of `before`, live or not, even if another has
+    /// taken its place.
+    pub(crate) fn have_dropped_one_of(&self, before: &Self) -> bool {
+        let is_listed = |address| self.lines.iter().any(|(listed, _)| listed == address);
+        self.listed < before.listed || !before.lines.iter().all(|(address, _)| is_listed(address))
+    }
+
     /// Adds the replicas that `other` lists, as live ones.
     pub(crate) fn include(&mut self, other: &Self) {
         self.listed = self.listed.max(other.listed);

@@ -193,7 +193,7 @@ impl Schedule {
                 .retain(|check| asked < check.as_of + REPLICA_SILENT_AFTER);
         }
         // The server has dropped a replica, perhaps one that was silent before its promotion.
-        let has_dropped_one = found.listed < self.known.listed;
+        let has_dropped_one = found.have_dropped_one_of(&self.known);
         if has_dropped_one {
             self.hung_checks = 0;
             if !self.owed.is_empty() {

@@ -395,6 +395,14 @@ fn s13_a_silent_replica_that_is_dropped_without_a_hang_causes_a_check() {
 }
 
 #[test]
+fn s13_a_silent_replica_that_is_dropped_causes_a_check_even_if_another_takes_its_place() {
+    let wait = Event::Wait(secs(14));
+    let (silent, dropped) = (Event::FallsSilent(0), Event::IsDropped(0));
+    let events = [silent, wait, dropped, Event::IsAdded, wait];
+    assert_eq!(after(1, 1.0, &events).checks, 2);
+}
+
+#[test]
 fn s13_each_hang_of_two_seconds_causes_a_check() {
     let hang = Event::Hang(Hanging::Barely, promotion(false));
     assert_left_after(1, &[&AFTER_A_SHORT_HANG[..], &[hang]].concat());
