@@ -1,10 +1,12 @@
 //! How fast a lock changes hands, and who gets it.
 
+use std::iter::zip;
 use std::time::Duration;
 
 use redquorum_benches::Bar::Ratio;
 use redquorum_benches::support::fleet::Fleet;
 use redquorum_benches::support::process::Process;
+use redquorum_benches::support::proxy::{Flow, Proxy};
 use redquorum_benches::{Figure, Masters, Options, Subject, take_turns};
 use tokio::time::sleep;
 
@@ -58,6 +60,33 @@ pub async fn measure(row: &str, options: &Options) -> Vec<Figure> {
             readings[0].compare("tight-loop", &tight_loop.readings(bars)[0]);
         }
         readings
+    })
+    .await
+}
+
+/// One master begins to answer 30 ms later. For redquorum, it is the one with the lock's queue.
+pub async fn slow_master(options: &Options) -> Vec<Figure> {
+    const UNCOUNTED: f64 = 2.0;
+    let contest = Contest(&[1; 8], 20, 0);
+    take_turns(&SUBJECTS, options, async |subject| {
+        let fleet = Fleet::start(5).await;
+        let proxies = fleet.proxies().await;
+        let urls = proxies.iter().map(Proxy::url).collect();
+        let starting = contest.start(Want::Lock, subject, Masters::Healthy, urls);
+        let mut contenders = starting.await;
+        let term = contender::begin(&mut contenders, UNCOUNTED + options.seconds).await;
+        sleep(Duration::from_millis(1100)).await;
+        let mut waiters = Vec::new();
+        for server in fleet.iter() {
+            waiters.push(server.ask::<usize>("ZCARD {lock}:queue").await);
+        }
+        let (slow, _) = zip(&proxies, waiters)
+            .max_by_key(|(_, count)| *count)
+            .expect("five masters");
+        slow.both(Flow::Delay(Duration::from_millis(15)));
+        let tenures = contender::tenures(&mut contenders).await.concat();
+        let timeline = Timeline::new(tenures, term.from + UNCOUNTED, term.until);
+        timeline.readings([None, Some(1000.0), Some(1.5)])
     })
     .await
 }

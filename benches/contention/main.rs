@@ -28,7 +28,7 @@ const SUBJECTS: [Subject; 2] = [Subject::Rslock, Subject::Redquorum];
 
 /// What is done with the lock is a *section*. What is done without it is a *pause*. A row
 /// has one process, or one task in each process, unless it gives their number.
-const ROWS: [Row; 23] = [
+const ROWS: [Row; 24] = [
     ("one-process", "16 tasks; section 1 ms, pause 20 ms"),
     (
         "small-fleet",
@@ -41,6 +41,10 @@ const ROWS: [Row; 23] = [
     (
         "failed-masters",
         "tight-loop with one master hung and one killed",
+    ),
+    (
+        "slow-master",
+        "8 processes; section 20 ms; the queue's master slows by 30 ms",
     ),
     ("fairness-2x2", "2 processes of 2 tasks; section 5 ms"),
     ("fairness-2x3", "2 processes of 3 tasks; section 5 ms"),
@@ -90,6 +94,7 @@ async fn main() -> ExitCode {
         "fair-processes" => contest::fair(Contest(&[1; 8], 1, 0), options).await,
         "fair-fleet" => contest::fair(Contest(&[4; 4], 1, 0), options).await,
         "fair-local" => contest::fair(Contest(&[16], 1, 0), options).await,
+        "slow-master" => contest::slow_master(options).await,
         "idle-waiters" => waiting::for_one_lock(options).await,
         "hand-over" => waiting::for_a_release(options).await,
         "dead-holder" => waiting::for_an_expiry(options).await,

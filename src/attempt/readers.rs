@@ -20,10 +20,9 @@ pub(super) async fn yield_to_waiters(
     let key = claim.key.clone();
     let replies = claim.takes();
     let mut candidates = replies.may_answer();
-    while let Some(queue_master) = masters.queue_master(&key, candidates) {
-        let limit = masters.all[queue_master]
-            .reply_timeout()
-            .min(queue_master_timeout(replies, terms, wait));
+    while let Some(choice) = masters.choose_queue(&key, candidates, false) {
+        let queue_master = choice.master;
+        let limit = queue_master_timeout(replies, terms, wait).min(choice.timeout);
         let has_replied = replies
             .await_replies(limit, |master| master == queue_master)
             .await;

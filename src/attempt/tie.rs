@@ -10,16 +10,25 @@ use tokio::time::{Instant, sleep};
 use super::timeouts::queue_master_timeout;
 use crate::core::{AcquireRound, Terms};
 use crate::round::claim::Claim;
-use crate::settings::timing::TIE_PAUSE;
+use crate::settings::timing::{SCHEDULING_DELAY, TIE_PAUSE};
 
 /// The progress of one attempt's tie-break.
-#[derive(Default)]
 pub(super) struct TieBreak {
+    /// The request joins the lock's queue if this attempt fails, so the lock won't stay free.
+    will_queue: bool,
     started: Option<Instant>,
     has_asked_again: bool,
 }
 
 impl TieBreak {
+    pub(super) fn new(will_queue: bool) -> Self {
+        Self {
+            will_queue,
+            started: None,
+            has_asked_again: false,
+        }
+    }
+
     /// Returns whether this refused attempt may ask again: the queue master has granted it the key,
     /// and the other clients may still be releasing theirs.
     pub(super) async fn is_winner(
@@ -56,7 +65,11 @@ impl TieBreak {
         if left.is_zero() {
             return false;
         }
-        let limit = left.min(queue_master_timeout(replies, terms, wait));
+        let mut limit = left.min(queue_master_timeout(replies, terms, wait));
+        // Without any grant, a tie is unlikely, and not worth a slow master's reply to a waiter.
+        if self.will_queue && replies.agreed().is_empty() {
+            limit = limit.min(SCHEDULING_DELAY);
+        }
         let has_replied = replies
             .await_replies(limit, |master| master == queue_master)
             .await;

@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::lock_status::{LockStatus, RefusalKind};
+use crate::core::MasterSet;
 use crate::format::permits;
 use crate::format::token::ClientName;
 use crate::settings::timing::{LONGEST_LOCAL_STREAK, POLL_INTERVAL, WAKE_REACTION};
@@ -44,14 +45,16 @@ pub(crate) struct LocalQueue {
     /// The arrival number of the last fair task. Up to that task, the queue [keeps the
     /// order](Self::keeps_order).
     last_fair: Option<u64>,
-    /// The master and the name of the last join.
-    last_join: Option<(u8, ClientName)>,
+    /// The masters whose queues this process has joined for fair requests, and under which name.
+    fair_entries: Option<(MasterSet, ClientName)>,
     /// When a waiting task may try out of turn, in case the head's future is not polled or its
     /// guard has outlived the lease.
     overdue_at: Instant,
     wake_source: WakeSource,
     /// Another process may be waiting for the lock, or this process is in a master's queue.
     others_may_wait: bool,
+    /// Since this queue began, another process has had the lock or waited for it.
+    has_met_others: bool,
     /// Since when the tasks of this process have passed the lock among themselves without waking
     /// another process.
     streak_began: Option<Instant>,
@@ -114,6 +117,8 @@ pub(crate) enum WakeSource {
     NotJoined,
     /// The queue on the master with this index.
     Queue(u8),
+    /// The queue on this master, or that on any other, because the head keeps being passed over.
+    EveryQueue(u8),
     /// The queue on this master, or its `CLIENT TRACKING` notification that the key has changed.
     Tracking(u8),
     /// No master will wake the head: there is no quorum, or none keeps a queue for this client.
@@ -123,7 +128,9 @@ pub(crate) enum WakeSource {
 impl WakeSource {
     pub(crate) fn master(self) -> Option<usize> {
         match self {
-            Self::Queue(master) | Self::Tracking(master) => Some(master.into()),
+            Self::Queue(master) | Self::EveryQueue(master) | Self::Tracking(master) => {
+                Some(master.into())
+            }
             Self::NotJoined | Self::Backoff => None,
         }
     }
@@ -146,7 +153,8 @@ pub(super) enum Departure {
     OthersRemain,
     /// The task was the last, so the caller must remove the queue.
     WasLast {
-        gave_up: bool,
+        /// Other processes may be waiting, and the next request must not overtake them.
+        is_contended: bool,
     },
 }
 
@@ -167,10 +175,11 @@ impl LocalQueue {
             waiting: BTreeMap::new(),
             last_served: None,
             last_fair: None,
-            last_join: None,
+            fair_entries: None,
             overdue_at: Instant::now() + POLL_INTERVAL,
             wake_source: WakeSource::NotJoined,
             others_may_wait,
+            has_met_others: false,
             streak_began: None,
             offered_permits: Vec::new(),
             status: LockStatus::default(),
@@ -198,11 +207,13 @@ impl LocalQueue {
     pub(crate) fn take_turn(&mut self, arrival: u64) -> Result<Turn, Instant> {
         let now = Instant::now();
         if self.keeps_order() {
-            if self.overdue_at <= now {
+            // A task that was replaced as overdue takes its place back as soon as it asks.
+            let is_earlier = !self.head_holds_lock && arrival < self.head.arrival;
+            if is_earlier || self.overdue_at <= now {
                 self.replace_overdue_head(arrival);
             }
             if self.is_head(arrival) {
-                self.confirm_head_is_active();
+                self.confirm_head_is_active(POLL_INTERVAL);
             }
         }
         let turn = if self.is_head(arrival) {
@@ -228,26 +239,35 @@ impl LocalQueue {
         if let Some(next) = next.cloned() {
             self.make_head(&next);
             self.head_turn = Turn::MustJoin;
-            self.confirm_head_is_active();
+            self.confirm_head_is_active(POLL_INTERVAL);
             self.wake_head();
         }
     }
 
-    /// Records that the head is about to join the queue on this master. Returns the master and the
-    /// name of the previous join.
-    pub(crate) fn join_master(
-        &mut self,
-        master: usize,
-        tracks_key: bool,
-    ) -> Option<(u8, ClientName)> {
-        self.wake_source = if tracks_key {
-            WakeSource::Tracking(master as u8)
-        } else {
-            WakeSource::Queue(master as u8)
-        };
+    /// Records that the head is about to join a master's queue.
+    pub(crate) fn begin_join(&mut self, wake_source: WakeSource) {
+        self.wake_source = wake_source;
         self.others_may_wait = true;
         self.debug_assert_invariants();
-        self.last_join.replace((master as u8, self.head.client))
+    }
+
+    /// Records that the head has joined these masters' queues for a fair request. Returns the entries
+    /// that no release would remove: those of another runtime, and with `is_only`, those on other
+    /// masters.
+    pub(crate) fn record_fair_join(
+        &mut self,
+        mut joined: MasterSet,
+        is_only: bool,
+    ) -> Option<(MasterSet, ClientName)> {
+        let (mut obsolete, name) = self.fair_entries.unwrap_or((joined, self.head.client));
+        if name == self.head.client {
+            if !is_only {
+                joined = joined.union(obsolete);
+            }
+            obsolete = obsolete.without(joined);
+        }
+        self.fair_entries = Some((joined, self.head.client));
+        (!obsolete.is_empty()).then_some((obsolete, name))
     }
 
     /// Records that the head is about to sleep without having joined a master's queue.
@@ -256,10 +276,10 @@ impl LocalQueue {
         self.debug_assert_invariants();
     }
 
-    /// Records that the head's future is still being polled, so that no other task tries out of
-    /// turn before the head's next poll of the master.
-    pub(crate) fn confirm_head_is_active(&mut self) {
-        self.overdue_at = Instant::now() + POLL_INTERVAL + WAKE_REACTION;
+    /// Records that the head's future is still being polled, and will be again within this time. No
+    /// other task goes out of turn until then.
+    pub(crate) fn confirm_head_is_active(&mut self, within: Duration) {
+        self.overdue_at = Instant::now() + within.max(POLL_INTERVAL) + WAKE_REACTION;
         self.debug_assert_invariants();
     }
 
@@ -312,6 +332,12 @@ impl LocalQueue {
         successor
     }
 
+    /// Returns whether the holder, which is about to leave, must wake another process. The join of a
+    /// fair task would do that instead.
+    pub(crate) fn take_wake_up_due(&mut self) -> bool {
+        self.head_holds_lock && !self.keeps_order() && mem::take(&mut self.others_may_wait)
+    }
+
     /// Prefers the next local task, until this process has kept the lock to itself for
     /// [`LONGEST_LOCAL_STREAK`].
     fn choose_successor_of_head(&mut self) -> Successor {
@@ -344,7 +370,8 @@ impl LocalQueue {
         if self.is_head(arrival) {
             let Some((_, next)) = self.waiting.pop_first() else {
                 let gave_up = !self.head_holds_lock && self.last_served != Some(arrival);
-                return Departure::WasLast { gave_up };
+                let is_contended = gave_up || self.head_holds_lock && self.has_met_others;
+                return Departure::WasLast { is_contended };
             };
             if self.head_turn != Turn::HandedOver {
                 self.head_turn = Turn::MustJoin;
@@ -396,6 +423,10 @@ impl LocalQueue {
     /// Records that a master has told the head to sleep, for at most `next_poll`.
     pub(crate) fn record_busy(&mut self, next_poll: Duration) {
         self.status.record_busy(next_poll);
+        self.has_met_others = true;
+        if self.keeps_order() {
+            self.confirm_head_is_active(next_poll);
+        }
         self.debug_assert_invariants();
     }
 
@@ -435,11 +466,16 @@ impl LocalQueue {
     /// Records that another client waits for the lock, which was acquired under the name `holder`.
     /// Returns whether a task of this queue will wake that client.
     pub(super) fn on_wanted(&mut self, holder: ClientName) -> bool {
-        self.others_may_wait = true;
+        (self.others_may_wait, self.has_met_others) = (true, true);
         self.debug_assert_invariants();
         // A head on other connections may itself be that waiter, if its join overtook the holder's
         // release.
         self.head_holds_lock || self.head.client == holder
+    }
+
+    /// Records that a release by this process has woken another.
+    pub(super) fn on_woke_another(&mut self) {
+        self.has_met_others |= self.head_holds_lock;
     }
 
     /// Wakes the head if it was queued on this master, so that it joins again.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex};
 
 use tokio::time::Instant;
@@ -30,6 +30,8 @@ pub(crate) struct LocalQueues {
     pub(crate) join_throttle: Throttle,
     /// How many tasks poll a master.
     pub(crate) pollers: AtomicU32,
+    /// The log has said that no master can keep fair requests in order.
+    pub(crate) has_warned_of_order: AtomicBool,
 }
 
 struct QueueTable {
@@ -82,14 +84,14 @@ impl LocalQueues {
         let Entry::Occupied(mut entry) = table.by_key.entry(key.clone()) else {
             return None;
         };
-        let Departure::WasLast { gave_up } = entry.get_mut().leave(arrival) else {
+        let Departure::WasLast { is_contended } = entry.get_mut().leave(arrival) else {
             return None;
         };
         let queue = entry.remove();
-        if gave_up {
-            // The lock is busy, so other processes may be waiting. The next request must not
-            // overtake them by trying at once.
-            *table.others_waited_at(key) = Some(Instant::now());
+        if is_contended {
+            // The reply to the release shows whether others wait, but a slow master's reply comes
+            // after the next request.
+            table.record_others_wait(key);
         }
         drop(table);
         Some(queue.into_remainder())
@@ -172,7 +174,10 @@ impl LocalQueues {
         self.notify(
             key,
             |_| true,
-            |source| source.master().is_none_or(|own| own == master),
+            |source| {
+                matches!(source, WakeSource::EveryQueue(_))
+                    || source.master().is_none_or(|own| own == master)
+            },
         )
     }
 
@@ -203,10 +208,9 @@ impl LocalQueues {
     /// Records that a release has woken another process, so that new requests don't overtake it.
     pub(crate) fn on_woke_another(&self, key: &[u8]) {
         let mut table = lock(&self.table);
-        let now = Some(Instant::now());
-        *table.others_waited_at(key) = now;
-        if let Some((semaphore, _)) = permits::parse_key(key) {
-            *table.others_waited_at(&semaphore) = now;
+        table.record_others_wait(key);
+        if let Some(queue) = table.by_key.get_mut(key) {
+            queue.on_woke_another();
         }
     }
 }
@@ -222,6 +226,14 @@ impl Default for QueueTable {
 }
 
 impl QueueTable {
+    fn record_others_wait(&mut self, key: &[u8]) {
+        let now = Some(Instant::now());
+        *self.others_waited_at(key) = now;
+        if let Some((semaphore, _)) = permits::parse_key(key) {
+            *self.others_waited_at(&semaphore) = now;
+        }
+    }
+
     fn others_waited_at(&mut self, key: &[u8]) -> &mut Option<Instant> {
         &mut self.others_waited_at[fnv1a(key) as usize % CONTENTION_SLOTS]
     }

@@ -8,6 +8,7 @@ pub(crate) mod local_queue;
 mod local_queues;
 pub(crate) mod lock_status;
 pub(crate) mod marker_waiters;
+pub(crate) mod queue_master;
 mod throttle;
 mod view;
 mod warnings;
@@ -17,6 +18,7 @@ use std::process;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
@@ -24,8 +26,9 @@ use tokio_util::task::TaskTracker;
 use self::events::Observer;
 use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
+use self::queue_master::{Choice, QueueServers};
 use self::watches::Watches;
-use crate::core::{MasterSet, Ttl, lead};
+use crate::core::{MasterSet, Ttl};
 use crate::format::permits;
 use crate::format::token::ClientName;
 use crate::master::{ConnectionOwner, Fault, Listener, Master, Need, Opener};
@@ -302,23 +305,28 @@ impl Masters {
         self.select(|master| self.all[master].tracks_keys())
     }
 
-    /// The master that keeps this key's queue and breaks ties: the first of `candidates`, in an
-    /// order that all clients share for the key. Masters that can't wake this process are left out.
-    /// All permits of a semaphore have the same order.
+    /// The one of `candidates` that keeps this key's queue and breaks its ties, for requests that
+    /// are not fair.
     pub(crate) fn queue_master(&self, key: &[u8], candidates: MasterSet) -> Option<usize> {
-        let with_queues = candidates
-            .iter()
-            .filter_map(|index| Some((index, self.all[index].queue_server_id()?)));
-        match permits::parse_key(key) {
-            Some((semaphore, _)) => lead(with_queues, &semaphore),
-            None => lead(with_queues, key),
-        }
+        Some(self.choose_queue(key, candidates, false)?.master)
     }
 
-    /// Like [`queue_master`](Self::queue_master), for a process that has a fair request.
-    pub(crate) fn fair_queue_master(&self, key: &[u8], candidates: MasterSet) -> Option<usize> {
-        let server = |index: usize| Some((index, self.all[index].fair_queue_server_id()?));
-        lead(candidates.iter().filter_map(server), key)
+    /// See [`QueueServers::choose`]. All permits of a semaphore have the same queue.
+    pub(crate) fn choose_queue(
+        &self,
+        key: &[u8],
+        candidates: MasterSet,
+        keeps_order: bool,
+    ) -> Option<Choice> {
+        let servers = self.all.iter().map(|master| master.queue_server());
+        let servers = QueueServers {
+            servers: &SmallVec::<[_; 5]>::from_iter(servers),
+            reachable: self.reachable(),
+            quorum: self.settings.quorum,
+            short_timeout: self.short_timeout(),
+        };
+        let semaphore = permits::parse_key(key).map(|(semaphore, _)| semaphore);
+        servers.choose(semaphore.as_deref().unwrap_or(key), candidates, keeps_order)
     }
 
     /// Reports that a request has no quorum without the silent masters.

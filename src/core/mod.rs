@@ -52,7 +52,7 @@ mod quorum;
 pub mod record;
 mod renewal;
 mod round;
-mod server_clock;
+pub(crate) mod server_clock;
 mod switchover;
 mod tally;
 mod ticket;

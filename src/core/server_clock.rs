@@ -15,7 +15,7 @@ const READING_TOLERANCE: Duration = Duration::from_millis(2);
 
 /// Tracks what one server's clock should show, given its readings so far, to detect a jump.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ServerClock {
+pub(crate) struct ServerClock {
     bounds: Option<ClockBounds>,
     /// When a reading last contradicted those before it.
     jumped_at: Option<Moment>,
@@ -44,7 +44,7 @@ impl ClockBounds {
 impl ServerClock {
     /// Records that the server's clock showed `time` at some point between `asked` and `answered`.
     /// If `asked` is `None`, the reading may be arbitrarily old.
-    pub(super) fn record(&mut self, time: Duration, asked: Option<Moment>, answered: Moment) {
+    pub(crate) fn record(&mut self, time: Duration, asked: Option<Moment>, answered: Moment) {
         let exact = |at| ClockBounds {
             at,
             earliest: time,
@@ -69,6 +69,12 @@ impl ServerClock {
             earliest,
             latest,
         });
+    }
+
+    /// The latest time that the clock can show now. `None` before the first reading.
+    #[cfg(feature = "redis")]
+    pub(crate) fn latest(&self, now: Moment) -> Option<Duration> {
+        Some(self.bounds?.advanced_to(now).latest)
     }
 
     /// Whether the readings show that the clock was set forwards or backwards.

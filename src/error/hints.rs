@@ -62,15 +62,18 @@ pub(super) fn describe_unconfirmed(report: &RoundReport) -> String {
 
 pub(super) fn describe_holder(holder: Option<&str>, report: &RoundReport) -> String {
     if report.met_foreign_value {
-        return "another library, or its key has other data".to_owned();
+        return "held by another library, or its key has other data".to_owned();
+    }
+    if report.is_free_for_others && holder.is_none() && report.key_expires_in.is_none() {
+        return "free, but an earlier request is ahead in its queue".to_owned();
     }
     let holder = holder.unwrap_or("someone else").escape_debug();
     match report.key_expires_in {
         Some(seconds) => format!(
-            "{holder}, and its key expires in {} unless it is extended",
+            "held by {holder}, and its key expires in {} unless it is extended",
             Rounded(Duration::from_secs(seconds.get().into()))
         ),
-        None => holder.to_string(),
+        None => format!("held by {holder}"),
     }
 }
 

@@ -49,7 +49,7 @@ pub enum LockError {
     ///
     /// The message says when the holder's key expires if the client has just read the key. For
     /// requests that don't wait, it does so about once a second.
-    #[error("{resource:?} is held by {}", describe_holder(holder.as_deref(), report))]
+    #[error("{resource:?} is {}", describe_holder(holder.as_deref(), report))]
     Taken {
         /// The resource, as text.
         resource: String,

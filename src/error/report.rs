@@ -56,6 +56,8 @@ pub struct RoundReport {
     pub(crate) key_expires_in: Option<NonZeroU16>,
     /// The report may be stale: the masters did not answer the last attempt before the wait ended.
     pub(crate) is_outdated: bool,
+    /// A fair request made no attempt on a free lock, because earlier requests wait for it.
+    pub(crate) is_free_for_others: bool,
     /// A hash of the token of a refused attempt.
     pub(crate) token_hash: u64,
     /// Why a lock was not held at its release. It is here because `ReleaseError::NotHeld` can't get

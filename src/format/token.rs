@@ -10,7 +10,7 @@ use crate::runtime::random;
 
 /// Identifies the holder of a lock: `[label:]<client name><32 hexadecimal digits>`. The digits have
 /// 122 random bits from the operating system, or 98 in an election, fresh for every attempt (S4).
-/// Waiters use the client name to notify the holder (`join.lua`).
+/// Waiters use the client name to notify the holder (`join/base.lua`).
 ///
 /// Tokens have no order; fencing tokens do.
 #[derive(Clone, PartialEq, Eq, Hash)]

@@ -121,13 +121,13 @@ pub(crate) trait Master: Send + Sync {
     /// Whether the server reports changes (`CLIENT TRACKING`) to [checked](Action::Check) keys.
     fn tracks_keys(&self) -> bool;
 
-    /// An id of the server that is the same for all clients. `None` if the server can't wake this
-    /// process from a lock's queue.
-    fn queue_server_id(&self) -> Option<u64>;
+    /// The connected server, even if it is silent. `None` if the server can't wake this process
+    /// from a lock's queue.
+    fn queue_server(&self) -> Option<queue::QueueServer>;
 
-    /// Like [`queue_server_id`](Self::queue_server_id), for a process that has a fair request.
-    fn fair_queue_server_id(&self) -> Option<u64> {
-        self.queue_server_id()
+    /// The latest time that the server's clock can show now, since the Unix epoch.
+    fn server_time(&self) -> Option<Duration> {
+        None
     }
 
     /// The master's usual longest reply time, after which a caller may try the next master.

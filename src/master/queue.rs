@@ -1,9 +1,24 @@
-//! The request to join a lock's queue on a master, and its reply.
+//! A master as the keeper of locks' queues: the request to join one, and its reply.
 
-use std::num::NonZeroI64;
+use std::num::{NonZeroI64, NonZeroU32};
 use std::time::Duration;
 
 use crate::format::token::ClientName;
+
+/// What decides whether a server keeps a lock's queue (`coordinator/queue_master.rs`).
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct QueueServer {
+    /// The same for all clients.
+    pub(crate) id: u64,
+    /// If a reply is overdue, for how long the server has answered nothing since.
+    pub(crate) silence: Option<Duration>,
+    pub(crate) round_trip: Duration,
+    pub(crate) shortest_round_trip: Duration,
+    pub(crate) reply_timeout: Duration,
+    pub(crate) refuses_writes: bool,
+    /// Other requests poll, as they do on in-memory masters.
+    pub(crate) is_only_for_fair_requests: bool,
+}
 
 /// A request to join a queue. A process that is already in the queue keeps its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,8 +26,17 @@ pub(crate) struct Join {
     pub(crate) client_name: ClientName,
     /// How long the process's first waiter has waited, which determines its position.
     pub(crate) waited_millis: u32,
-    /// The process has a fair request, so it takes that position even if it was woken.
-    pub(crate) keeps_order: bool,
+    /// `Some` if the process has a fair request, and so takes that position even if it was woken.
+    pub(crate) order: Option<FairOrder>,
+}
+
+/// What a master needs to keep fair requests in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FairOrder {
+    /// A woken process that has not reacted within this time is passed.
+    pub(crate) reaction_millis: u16,
+    /// The server's time when the join is sent, in milliseconds modulo 2³².
+    pub(crate) sent_at: Option<NonZeroU32>,
 }
 
 /// The sorted-set score of the first process in a queue. The score changes whenever that process
@@ -30,6 +54,8 @@ pub(crate) enum Advice {
     Sleep(Duration),
     /// Like `Sleep`, for a process that is not first in the queue.
     SleepBehind { millis: u32 },
+    /// Like `Sleep`, for a process that is first, and waits for readers to release the lock.
+    SleepBehindReaders { millis: u32 },
     /// The holder of the lock, or of this permit, will wake nobody, because the holder uses another
     /// library or version, or has died.
     NoWakeUp { sleep_millis: u32, permit: u16 },
@@ -60,7 +86,7 @@ impl Advice {
         matches!(self, Self::Behind(_) | Self::SleepBehind { .. })
     }
 
-    /// Reads a reply of `join.lua` or `permit/join.lua`.
+    /// Reads a reply of `join/base.lua` or `permit/join.lua`.
     pub(super) fn parse(reply: &[i64]) -> Option<Self> {
         Some(match *reply {
             [0] => Self::Free,
@@ -82,6 +108,9 @@ impl Advice {
                 None => Self::parse(&[millis])?,
             },
             [3, millis] => Self::SleepBehind {
+                millis: millis.try_into().ok()?,
+            },
+            [4, millis] => Self::SleepBehindReaders {
                 millis: millis.try_into().ok()?,
             },
             _ => return None,

@@ -133,7 +133,12 @@ impl Place {
     fn notify_masters(&self, action: Action, key: Arc<[u8]>) {
         let command = Command::new(action, key, Token::none(false));
         for master in &self.masters.all {
-            if master.queue_server_id().is_some() || matches!(action, Action::ReleaseAndWake(_)) {
+            let has_queue = || {
+                master
+                    .queue_server()
+                    .is_some_and(|its| !its.is_only_for_fair_requests)
+            };
+            if matches!(action, Action::ReleaseAndWake(_)) || has_queue() {
                 master.send_unawaited(&command);
             }
         }
@@ -161,7 +166,11 @@ impl Place {
     }
 
     /// Called once the release is queued on all connections. Lets the next task try.
-    pub(super) fn finish_release(mut self) {
+    pub(super) fn finish_release(mut self, is_min_hold: bool) {
+        // Such a release wakes nobody, but the next process must learn when the minimum hold ends.
+        if is_min_hold && self.with_queue(LocalQueue::take_wake_up_due) == Some(true) {
+            self.wake_next_process(self.key.clone());
+        }
         self.leave(false);
         if permits::parse_key(&self.key).is_some() {
             let has_no_queue = |source| source == WakeSource::Backoff;

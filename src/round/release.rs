@@ -105,7 +105,7 @@ impl Claim {
         let command = self.command(action);
         let release = Release::send(&self.coordinator, &self.masters, masters, command, pending);
         match place {
-            Some(place) => place.finish_release(),
+            Some(place) => place.finish_release(pending.keep_for.is_some()),
             None if refusal.is_some() => {}
             None => queues.on_released(&self.key),
         }

@@ -1,5 +1,5 @@
 //! The library's timing constants, and how they depend on each other. A few more are in `core/`,
-//! which must build without this module.
+//! which must build without this module, or beside their only use.
 //!
 //! # Timeouts
 //!
@@ -15,7 +15,8 @@
 //! | round | most rounds of a request, such as a read while it waits | the long timeout; if the request waits for a holder, no more than the rest of its wait; at least the short timeout | `WaitProgress::round_timeout` |
 //! | vote | the votes of an attempt | like the round timeout, but never beyond the validity | `attempt/timeouts.rs` |
 //! | overdue | a reply that a round or a queue's waiter needs, before its master counts as silent | 50 ms, or the reply timeout if that is more. Rounds still ask that master until it lags by `master_timeout`. | `Replies::report_overdue`, `Link::responds` |
-//! | queue master | that master's reply after the votes are counted | one reply timeout for a read lock and two in a tie, within the round timeout and half of the validity | `attempt/timeouts.rs` and its callers |
+//! | join | the master that keeps a lock's queue | its reply timeout, and at least the short timeout up to 100 ms; longer for a fair request | `coordinator/queue_master.rs` |
+//! | queue master | that master's reply after the votes are counted | as for a join for a read lock, and two reply timeouts in a tie, within the round timeout and half of the validity | `attempt/timeouts.rs` and its callers |
 //! | marker | a master that may have the only copy of a marker | 1 s, or `master_timeout`; at least the short timeout. From 1 s on, a trial gets a third of it. | `round/marker.rs`, `Liveness::is_catching_up` |
 //! | background | an extension or repair by the monitor | the long timeout, or a quarter of the remaining lease if that is more; it ends at least 5 ms before the lease | `background_timeout` in `lease/extend.rs` |
 //! | check | the monitor's question whether a key is still there | the short timeout, within a quarter of the remaining lease | `lease/monitor/check.rs` |
@@ -334,10 +335,21 @@ pub(crate) const CONTENDED_FOR: Duration = ms(100);
 /// How long a live process may take to react to a wake-up, plus the time for its round.
 pub(crate) const WAKE_REACTION: Duration = ms(200);
 
-/// A semaphore's waiter waits at least this long for the reply to its join, unless the master
-/// timeout is shorter. Many releases at once delay the reply. If the waiter moved on to the next
-/// master, it would be offered permits that the first has reserved for others.
-pub(crate) const PERMIT_JOIN_TIMEOUT: Duration = ms(100);
+/// A waiter gives the reply to its join the short timeout, but no more than this unless its master
+/// usually takes longer. Then it queues on the next master.
+pub(crate) const JOIN_TIMEOUT: Duration = ms(100);
+
+/// How long a fair request waits for a master, or for a woken process, before it goes on without
+/// them and loses the order. That allows for a round trip of 300 ms.
+pub(crate) const FAIR_PATIENCE: Duration = ms(400);
+
+/// The same for a master without which there is no quorum. After this time, a fair request makes
+/// attempts, which report the outage.
+pub(crate) const FAIR_PATIENCE_WITHOUT_QUORUM: Duration = secs(2);
+
+/// A waiter that keeps being passed over joins the queues of all masters once it has waited this
+/// long. In a shorter wait, it may only have lost two races.
+pub(crate) const PASSED_OVER_FOR: Duration = ms(500);
 
 /// For how long the tasks of a process hand a lock to one another before another process is woken:
 /// about ten hand-overs of a short section.

@@ -4,20 +4,49 @@
 //!    lock is free and nobody is ahead (`steps.rs`).
 //! 2. While it waits, a release in its process wakes no other process. The next task joins instead,
 //!    which gives the process that task's place, and wakes whoever is first then
-//!    (`coordinator/local_queue.rs`, `fair_join.lua`).
+//!    (`coordinator/local_queue.rs`, `join/fair.lua`).
 //! 3. It sends no attempt out of turn, as at the end of its wait. This file refuses those.
 
 use std::slice;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tokio::time::{Instant, timeout};
 
 use super::Contender;
 use super::progress::WaitProgress;
+use crate::coordinator::Masters;
 use crate::core::Vote;
 use crate::error::report::{MasterReport, RoundReport};
 use crate::error::{LockError, as_text};
-use crate::master::read::Query;
+use crate::master::Master;
+use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
+use crate::runtime::log::log;
+
+/// Warns, once for each set of connections, if the masters work but none can keep a queue.
+pub(super) fn warn_if_unordered(masters: &Masters) {
+    let has_no_queue = |master: &Arc<dyn Master>| {
+        master.can_vote() && !master.is_connecting() && master.queue_server().is_none()
+    };
+    let without_queue = masters.all.iter().filter(|master| has_no_queue(master));
+    let has_any_queue = masters
+        .all
+        .iter()
+        .any(|master| master.queue_server().is_some());
+    if masters.settings.quorum.is_met_by(without_queue.count())
+        && !has_any_queue
+        && !masters
+            .local_queues
+            .has_warned_of_order
+            .swap(true, Ordering::Relaxed)
+    {
+        log!(
+            WARN,
+            "fair requests are served in no order, because no master can wake this process: allow +subscribe +publish &redquorum:*, on servers with scripts and RESP3"
+        );
+    }
+}
 
 /// Returns the refusal for a request that is behind others. A read shows whether a quorum can vote.
 /// If not, returns `None`, and the request makes its attempt, whose error names the faults.
@@ -36,18 +65,26 @@ pub(super) async fn refuse_out_of_turn(
     };
     let mut reading = Reading::new(masters, masters.every(), query);
     let _ = timeout(query.timeout, reading.until(Reading::has_quorum)).await;
-    let voters = reading.masters_with_only(|_| true);
+    let free = reading.masters_with_only(|content| matches!(content, Content::Free));
+    let taken = reading.masters_with_only(|_| true).without(free);
+    // A master that has the key would have refused an attempt. The others were not asked to vote.
     let reports = (0..masters.all.len()).map(|master| MasterReport {
         address: masters.all[master].address().clone(),
-        vote: voters.contains(master).then_some(Vote::No),
+        vote: if taken.contains(master) {
+            Some(Vote::No)
+        } else {
+            free.contains(master).then_some(Vote::Absent)
+        },
         latency: None,
         fault: None,
     });
+    let mut report = RoundReport::new(reports.collect());
+    report.is_free_for_others = masters.settings.quorum.is_met_by(free.len());
     reading.has_quorum().then(|| LockError::Taken {
         resource: as_text(&target.resource),
         holder: None,
         needed: masters.settings.quorum.needed(),
         elapsed: began.elapsed(),
-        report: RoundReport::new(reports.collect()),
+        report,
     })
 }

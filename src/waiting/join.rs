@@ -2,12 +2,12 @@
 //! with an entry for each runtime of each process. Only the head of a local queue joins. The
 //! master's reply says whether to try now or to sleep.
 //!
-//! All clients rank the masters of a key in the same order (`core/lead.rs`). A waiter queues on the
-//! highest-ranked of its *candidates*, which are normally all masters. After a refused attempt, the
-//! candidates are only the masters that refused, until the poll interval (1 s) is over. A waiter
-//! for a permit usually keeps all masters as candidates even then.
+//! `coordinator/queue_master.rs` chooses that master among the waiter's *candidates*, which are
+//! normally all masters. After a refused attempt, the candidates are only the masters that refused,
+//! until the poll interval (1 s) is over. A fair request, or one for a permit, usually keeps all
+//! masters as candidates even then.
 //!
-//! 1. `join.lua` adds the process to the queue and notifies the holder. The holder's token names
+//! 1. `join/plain.lua` adds the process to the queue and notifies the holder. The holder's token names
 //!    its pub/sub channel.
 //! 2. The holder's release wakes the first process that is still subscribed.
 //! 3. That process makes an ordinary attempt. If somebody else was faster, it keeps its position.
@@ -22,12 +22,14 @@
 //! little to the wait.
 //!
 //! A new request normally makes an attempt before it joins. But a request for an exclusive lock or
-//! a permit joins first if, within the last 100 ms, its process has woken another process or has
-//! given up waiting (`coordinator/local_queues.rs`). Other processes may be waiting then. Without
+//! a permit joins first if, within the last 100 ms, its process has released the lock after meeting
+//! other processes, or has given up waiting (`coordinator/local_queues.rs`). Other processes may be waiting then. Without
 //! this rule, a request that is cancelled and made again would overtake them. `try_once` and the
 //! last attempt of a wait ignore the queue, unless the request is fair (`fair.rs`).
 
 use std::future::pending;
+use std::mem;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,16 +38,16 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::steps::{JoinPlan, StepResult};
 use super::{Access, Place};
 use crate::coordinator::Masters;
-use crate::coordinator::local_queue::LocalQueue;
+use crate::coordinator::local_queue::{LocalQueue, WakeSource};
+use crate::coordinator::queue_master::Choice;
 use crate::core::MasterSet;
 use crate::format::permits;
 use crate::format::token::Token;
-use crate::master::queue::{FreePermits, Join, Score};
-use crate::master::{Action, Command, Fault};
+use crate::master::queue::{Advice, FairOrder, FreePermits, Join, Score};
+use crate::master::{Action, Command, Fault, Need};
 use crate::round::replies::Replies;
 use crate::settings::timing::{
-    PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, SHORTEST_PROBE_PAUSE, TRACKING_BURST, TRACKING_INTERVAL,
-    WAKE_REACTION,
+    POLL_INTERVAL, SHORTEST_PROBE_PAUSE, TRACKING_BURST, TRACKING_INTERVAL,
 };
 
 /// The state that one request keeps between its joins.
@@ -58,6 +60,8 @@ pub(super) struct Joiner<'a> {
     pub(super) began: Instant,
     /// The least time to wait for a master's reply. The value grows when masters are slow.
     pub(super) min_timeout: Duration,
+    /// How long a woken process in the last queue may take to react, if the queue keeps the order.
+    pub(super) reaction_millis: u16,
     /// The join that was sent to the first master that did not answer in time. If that master still
     /// answers, the waiter moves back to its queue.
     late_join: Option<Box<Replies>>,
@@ -80,6 +84,7 @@ impl<'a> Joiner<'a> {
             access,
             began: now,
             min_timeout: Duration::ZERO,
+            reaction_millis: 0,
             late_join: None,
             first_queued_at: None,
             tracking_master: None,
@@ -90,19 +95,19 @@ impl<'a> Joiner<'a> {
     /// Joins the queue on the first of the plan's masters that answers, in the order that all
     /// clients share.
     pub(super) async fn join(&mut self, place: &Place, mut plan: JoinPlan) -> StepResult {
-        let masters = self.masters;
+        let (masters, key) = (self.masters, self.key);
+        let keeps_order = place.with_queue(|queue| queue.keeps_order()) == Some(true);
+        let choose = |candidates| masters.choose_queue(key, candidates, keeps_order);
         // A master that has missed a timeout counts as *silent* until it answers again. If all
         // candidates are silent but the reachable masters make a quorum, queue on one of those.
         // Without such a quorum, wait up to a poll interval for a silent master to answer, which
         // wakes this task.
         let is_silent =
             |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
-        if plan.candidates.iter().all(is_silent) {
-            let reachable = masters.reachable();
-            if masters.settings.quorum.is_met_by(reachable.len()) {
-                plan.candidates = reachable;
+        if plan.candidates.iter().all(is_silent) && choose(plan.candidates).is_none() {
+            if self.has_quorum_without_silent_masters() {
+                plan.candidates = masters.reachable();
             } else {
-                masters.report_silent_as_needed();
                 place.with_queue(LocalQueue::begin_backoff);
                 let _ = timeout(POLL_INTERVAL, place.woken()).await;
             }
@@ -116,57 +121,44 @@ impl<'a> Joiner<'a> {
         let _slot = masters.local_queues.join_throttle.acquire_slot().await;
         let mut expired_timeout = None;
         self.late_join = None;
-        let keeps_order = place.with_queue(|queue| queue.keeps_order()) == Some(true);
-        let queue_master = if keeps_order {
-            Masters::fair_queue_master
-        } else {
-            Masters::queue_master
-        };
-        while let Some(master) = queue_master(masters, self.key, plan.candidates) {
-            let tracked = plan
-                .tracked_permit
-                .filter(|_| masters.all[master].tracks_keys());
-            let previous = place.with_queue(|queue| queue.join_master(master, tracked.is_some()));
-            // If the plan asks for `CLIENT TRACKING`, send `Check`, a read that makes the master
-            // report the key's next change. Send it before the join, so that no release can fall
-            // between the join's own read of the key and the start of the reports.
-            let is_new = self.tracking_master != Some(master);
-            self.tracking_master = tracked.map(|_| master);
-            let _tracking = tracked.filter(|_| is_new).map(|permit| match self.access {
-                Access::OneOf(_) => {
-                    self.send(master, Action::Check, permits::permit(self.key, permit))
-                }
-                _ => self.send(master, Action::Check, self.key.clone()),
-            });
-            let action = self.join_action(place, keeps_order, plan.unresponsive_score.take());
-            let mut reply = self.send(master, action, self.key.clone());
-            if keeps_order && let Some((old_master, old_name)) = previous.flatten() {
-                // No release removes the entry of another runtime, or that on a master which was
-                // only a fallback.
-                let is_back =
-                    usize::from(old_master) != master && plan.candidates == masters.every();
-                if is_back || old_name != masters.name {
-                    let leave = Action::ReleaseAndWake(old_name);
-                    let leave = Command::new(leave, self.key.clone(), Token::none(false));
-                    masters.all[usize::from(old_master)].send_unawaited(&leave);
-                }
+        while let Some(choice) = choose(plan.candidates) {
+            let master = choice.master;
+            self.reaction_millis = choice.reaction_time.as_millis() as u16;
+            let _tracking = self.track_key(place, master, &plan);
+            let unresponsive = plan.unresponsive_score.take();
+            let action = self.join_action(place, master, keeps_order, unresponsive);
+            let mut reply = self.send(master, action, key.clone());
+            reply.ask_skipped(reply.silent());
+            let (others, other_replies) = self.join_others(choice, keeps_order, &mut plan);
+
+            let joined = others.union(MasterSet::only(master));
+            if keeps_order {
+                self.leave_obsolete(place, joined, false);
             }
-            let least = match self.access {
-                Access::OneOf(_) => masters.short_timeout().min(PERMIT_JOIN_TIMEOUT),
-                // The next master's queue is empty, so moving there would overtake all waiters.
-                _ if keeps_order => WAKE_REACTION,
-                Access::Exclusive | Access::Shared => Duration::ZERO,
-            };
-            let limit = masters.all[master].reply_timeout();
-            let limit = limit.max(self.min_timeout).max(least);
-            let has_answered = reply.await_replies(limit, |_| true).await;
-            if !has_answered {
-                masters.all[master].report_late_join();
-                expired_timeout = Some(limit);
-                self.late_join.get_or_insert_with(|| reply.into());
-                self.tracking_master = None;
-            } else if let Some(advice) = reply.advice() {
-                return StepResult::Advised(advice, masters.all[master].tracks_keys());
+
+            let limit = choice.timeout.max(self.min_timeout);
+            let is_on_time = reply.await_replies(limit, |_| true).await;
+            let has_answered = is_on_time || self.await_late_reply(place, choice, &mut reply).await;
+            // A waiter leaves the other masters only once its first choice has accepted it.
+            if keeps_order && reply.advice().is_some() && plan.candidates == masters.every() {
+                self.leave_obsolete(place, joined, true);
+            }
+            match merge_advice(reply.advice(), other_replies, choice.timeout).await {
+                // The joins of earlier requests may have been held up too, and have run after this.
+                Some(Advice::Free) if !is_on_time => {
+                    self.min_timeout = (2 * reply.elapsed()).min(POLL_INTERVAL);
+                    return StepResult::Done;
+                }
+                Some(advice) => {
+                    return StepResult::Advised(advice, masters.all[master].tracks_keys());
+                }
+                None if has_answered => {}
+                None => {
+                    masters.all[master].report_late_join();
+                    expired_timeout = Some(limit + choice.patience);
+                    self.late_join.get_or_insert_with(|| reply.into());
+                    self.tracking_master = None;
+                }
             }
             plan.candidates = plan.candidates.without(MasterSet::only(master));
         }
@@ -183,6 +175,87 @@ impl<'a> Joiner<'a> {
         }
     }
 
+    /// If there is no such quorum, reports that this request needs the silent masters.
+    fn has_quorum_without_silent_masters(&self) -> bool {
+        let masters = self.masters;
+        let has_quorum = masters.settings.quorum.is_met_by(masters.reachable().len());
+        if !has_quorum {
+            masters.report_silent_as_needed();
+        }
+        has_quorum
+    }
+
+    /// Records where the wake-up will come from. If the plan asks for `CLIENT TRACKING`, also sends
+    /// `Check`, a read that makes the master report the key's next change. Call this before the join,
+    /// so that no release can fall between the join's own read of the key and the start of the
+    /// reports.
+    fn track_key(&mut self, place: &Place, master: usize, plan: &JoinPlan) -> Option<Replies> {
+        let tracked = plan
+            .tracked_permit
+            .filter(|_| self.masters.all[master].tracks_keys());
+        let source = match tracked {
+            Some(_) => WakeSource::Tracking(master as u8),
+            None if plan.joins_all => WakeSource::EveryQueue(master as u8),
+            None => WakeSource::Queue(master as u8),
+        };
+        place.with_queue(|queue| queue.begin_join(source));
+        let is_new = self.tracking_master != Some(master);
+        self.tracking_master = tracked.map(|_| master);
+        let permit = tracked.filter(|_| is_new)?;
+        let key = match self.access {
+            Access::OneOf(_) => permits::permit(self.key, permit),
+            Access::Exclusive | Access::Shared => self.key.clone(),
+        };
+        Some(self.send(master, Action::Check, key))
+    }
+
+    /// Joins the choice's second queue, or all other queues if the plan says so.
+    fn join_others(
+        &self,
+        choice: Choice,
+        keeps_order: bool,
+        plan: &mut JoinPlan,
+    ) -> (MasterSet, Vec<Replies>) {
+        let masters = self.masters;
+        let joins_all = mem::take(&mut plan.joins_all);
+        let has_queue = |master: usize| {
+            plan.candidates.contains(master) && masters.all[master].queue_server().is_some()
+        };
+        let others = masters.select(|master| {
+            choice.second == Some(master)
+                || joins_all && master != choice.master && has_queue(master)
+        });
+        let join = |master| {
+            let action = self.action(self.join_request(master, keeps_order), None, 0);
+            self.send(master, action, self.key.clone())
+        };
+        (others, others.iter().map(join).collect())
+    }
+
+    /// Waits for a late reply to a join, for as long as the choice allows.
+    async fn await_late_reply(&self, place: &Place, choice: Choice, reply: &mut Replies) -> bool {
+        if choice.patience.is_zero() {
+            return false;
+        }
+        self.masters.all[choice.master].report_overdue(Need::Optional);
+        self.has_quorum_without_silent_masters();
+        place.with_queue(|queue| queue.confirm_head_is_active(choice.patience));
+        reply.await_replies(choice.patience, |_| true).await
+    }
+
+    /// Records the `joined` queues of a process with fair requests, and leaves those that it no
+    /// longer needs.
+    fn leave_obsolete(&self, place: &Place, joined: MasterSet, is_only: bool) {
+        let obsolete = place.with_queue(|queue| queue.record_fair_join(joined, is_only));
+        if let Some((some, name)) = obsolete.flatten() {
+            let leave = Action::ReleaseAndWake(name);
+            let leave = Command::new(leave, self.key.clone(), Token::none(false));
+            for master in some.iter() {
+                self.masters.all[master].send_unawaited(&leave);
+            }
+        }
+    }
+
     /// Returns when this process should join again, because its queue's master hangs or the other
     /// processes queue on another master.
     pub(super) async fn until_rejoin_is_due(&mut self, place: &Place) {
@@ -192,7 +265,7 @@ impl<'a> Joiner<'a> {
             biased;
             // The preferred master has answered the join after all, so it was only slow. Move back
             // to that master, because the other processes queue there.
-            Some(took) = await_late_reply(late_join) => {
+            Some(took) = await_abandoned_join(late_join) => {
                 self.min_timeout = (2 * took).min(POLL_INTERVAL);
             }
             true = self.queue_master_hangs(place, queued_at) => {}
@@ -238,30 +311,51 @@ impl<'a> Joiner<'a> {
     fn join_action(
         &self,
         place: &Place,
+        master: usize,
         keeps_order: bool,
         unresponsive_score: Option<Score>,
     ) -> Action {
-        let waited = self.began.elapsed().as_millis();
-        let join = Join {
-            client_name: self.masters.name,
-            waited_millis: waited.try_into().unwrap_or(u32::MAX),
-            keeps_order,
-        };
-        let Access::OneOf(permits) = self.access else {
-            return Action::Join(join, unresponsive_score);
-        };
-        let tasks = place.with_queue(|queue| {
-            // Tell the local queue that its head, this task, is still running. Otherwise the other
-            // tasks would stop waiting for it and make attempts, each of which searches all
-            // permits.
-            queue.confirm_head_is_active();
-            queue.task_count()
+        let tasks = matches!(self.access, Access::OneOf(_)).then(|| {
+            place.with_queue(|queue| {
+                // Tell the local queue that its head, this task, is still running. Otherwise the
+                // other tasks would stop waiting for it and make attempts, each of which searches
+                // all permits.
+                queue.confirm_head_is_active(POLL_INTERVAL);
+                queue.task_count()
+            })
         });
-        let wanted = tasks.unwrap_or(1).min(FreePermits::CAPACITY) as u8;
-        Action::JoinSemaphore {
-            join,
-            permits,
-            wanted,
+        let wanted = tasks.flatten().unwrap_or(1).min(FreePermits::CAPACITY) as u8;
+        let join = self.join_request(master, keeps_order);
+        self.action(join, unresponsive_score, wanted)
+    }
+
+    fn action(&self, join: Join, unresponsive_score: Option<Score>, wanted: u8) -> Action {
+        match self.access {
+            Access::OneOf(permits) => Action::JoinSemaphore {
+                join,
+                permits,
+                wanted,
+            },
+            Access::Exclusive | Access::Shared => Action::Join(join, unresponsive_score),
+        }
+    }
+
+    fn join_request(&self, master: usize, keeps_order: bool) -> Join {
+        let master = &self.masters.all[master];
+        let mut waited = self.began.elapsed();
+        let order = keeps_order.then(|| {
+            // The position of a fair request must not depend on how long its joins take to arrive.
+            waited += master.shortest_round_trip() / 2;
+            let sent_at = master.server_time().map(|time| time.as_millis() as u32);
+            FairOrder {
+                reaction_millis: self.reaction_millis,
+                sent_at: sent_at.and_then(NonZeroU32::new),
+            }
+        });
+        Join {
+            client_name: self.masters.name,
+            waited_millis: waited.as_millis().try_into().unwrap_or(u32::MAX),
+            order,
         }
     }
 
@@ -273,9 +367,33 @@ impl<'a> Joiner<'a> {
     }
 }
 
+/// Returns the advice of the waiter's own master. Only if that master's key may be a leftover do the
+/// `others` count: they know whether the lock is free, and when a minimum hold ends.
+async fn merge_advice(
+    mut own: Option<Advice>,
+    others: Vec<Replies>,
+    limit: Duration,
+) -> Option<Advice> {
+    for mut other in others {
+        if let Some(Advice::NoWakeUp { sleep_millis, .. }) = &mut own {
+            let left = limit.saturating_sub(other.elapsed());
+            other.await_replies(left, |_| true).await;
+            match other.advice() {
+                Some(Advice::Free) => own = Some(Advice::Free),
+                Some(Advice::Sleep(sleep)) => {
+                    *sleep_millis = (*sleep_millis).min(sleep.as_millis() as u32);
+                }
+                _ => {}
+            }
+        }
+        other.settle_in_background();
+    }
+    own
+}
+
 /// Waits for the reply to a join that has timed out. Returns how long the join took, if the master
 /// replies within a poll interval.
-async fn await_late_reply(join: Option<Box<Replies>>) -> Option<Duration> {
+async fn await_abandoned_join(join: Option<Box<Replies>>) -> Option<Duration> {
     let mut reply = join?;
     Box::pin(reply.await_replies(POLL_INTERVAL, |_| true)).await;
     reply.advice().map(|_| reply.elapsed())

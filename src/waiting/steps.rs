@@ -17,11 +17,15 @@ use super::{Access, Trigger};
 use crate::coordinator::local_queue::Turn;
 use crate::core::MasterSet;
 use crate::master::queue::{Advice, FreePermits, Score};
-use crate::settings::timing::POLL_INTERVAL;
+use crate::settings::timing::{PASSED_OVER_FOR, POLL_INTERVAL};
 
 /// A *false alarm* is a master's report that the lock is free, after which the waiter does not get
 /// the lock. After this many false alarms in a row, the waiter backs off instead of trying at once.
 const MAX_FALSE_ALARMS: u32 = 3;
+
+/// A waiter is *passed over* if its turn has come this often, and it still lacks the lock. The
+/// processes that get the lock may be queueing on another master, so it joins all masters' queues.
+const MISSED_TURNS: u8 = 2;
 
 /// The least time between two reads of the key on masters other than the one where the waiter
 /// queues. It is 1.5 poll intervals, so the waiter reads at every second poll.
@@ -78,6 +82,9 @@ pub(super) struct JoinPlan {
     pub(super) renews_tracking: bool,
     /// The join follows a backoff, so the rate limit for wake-ups does not apply.
     pub(super) is_poll: bool,
+    /// Join the other masters' queues too, because the waiter is [passed over](MISSED_TURNS), or the
+    /// key on its master may be a leftover.
+    pub(super) joins_all: bool,
 }
 
 /// The outcome of a `Step`, from which the next step is chosen.
@@ -144,6 +151,14 @@ pub(super) struct WaiterState {
     /// How many times in a row the queue's master has reported the lock free, although the request
     /// then did not get the lock.
     false_alarms: u32,
+    /// How often the request was woken, or was told that the lock is free.
+    turns: u8,
+    /// The last join went to all masters.
+    has_joined_all: bool,
+    /// The request has been woken since it last slept or made an attempt.
+    is_woken: bool,
+    /// The request is first, but the key on the queue's master is not that of a live client.
+    suspects_leftover: bool,
     /// The score of the first process in the master's queue, which is a sorted set, and when that
     /// process will count as unresponsive. A live process changes its score before then.
     process_ahead: Option<(Score, Duration)>,
@@ -181,19 +196,63 @@ impl WaiterState {
         result: StepResult,
         context: StepContext,
     ) -> Step {
+        self.count_turns(result, context);
         match access {
-            Access::Exclusive | Access::Shared => self.step_for_lock(result, context),
+            Access::Exclusive | Access::Shared => match self.step_for_lock(result, context) {
+                // A reader that has missed its turns gives way no longer. The queues that it would
+                // have to be first in may never agree.
+                Step::Try(_) if self.is_passed_over(context) => Step::Try(Trigger::IgnoringQueue),
+                step => step,
+            },
             Access::OneOf(permits) => self.step_for_permit(permits, result, context),
         }
+    }
+
+    fn count_turns(&mut self, result: StepResult, context: StepContext) {
+        match result {
+            StepResult::Woken | StepResult::Advised(Advice::Free | Advice::Permits(_), _) => {
+                self.turns = self.turns.saturating_add(1);
+            }
+            // Readers that look for writers on another master may never leave a turn to miss.
+            StepResult::Advised(Advice::SleepBehindReaders { .. }, _) => self.turns = MISSED_TURNS,
+            // A fair request that is not first could not use a turn in another queue.
+            StepResult::Advised(advice, _) if context.is_fair && advice.is_behind() => {
+                self.turns = 0;
+            }
+            _ => {}
+        }
+    }
+
+    fn is_passed_over(&self, context: StepContext) -> bool {
+        self.turns >= MISSED_TURNS && context.waited >= PASSED_OVER_FOR
     }
 
     /// Chooses the next step for an exclusive or a read lock. Such a waiter makes an attempt
     /// whenever the lock may be free.
     fn step_for_lock(&mut self, result: StepResult, context: StepContext) -> Step {
+        let was_woken = match result {
+            StepResult::Woken => mem::replace(&mut self.is_woken, true),
+            StepResult::Begin | StepResult::Advised(..) => mem::take(&mut self.is_woken),
+            _ => self.is_woken,
+        };
+        if let StepResult::Advised(advice, _) = result {
+            self.suspects_leftover = matches!(advice, Advice::NoWakeUp { .. });
+        }
         match result {
+            // A slow master's check could take longer than the processes in another queue wait.
+            StepResult::Woken if self.has_joined_all && self.turns > MISSED_TURNS => {
+                Step::Try(Trigger::Retry)
+            }
             // Like a waiter for a permit, a fair one stays in its queue, and checks each wake-up.
             StepResult::Begin | StepResult::Woken if context.is_fair => {
                 self.step_for_permit(1, result, context)
+            }
+            // The request was woken and is first, so the key may be a dead client's leftover that only
+            // the queue's master has.
+            StepResult::Advised(Advice::Sleep(POLL_INTERVAL) | Advice::NoWakeUp { .. }, _)
+                if was_woken =>
+            {
+                Step::Try(Trigger::Retry)
             }
             StepResult::Begin => self.begin(self.refusers, context),
             StepResult::Woken | StepResult::BackedOff => Step::Try(Trigger::Retry),
@@ -230,6 +289,10 @@ impl WaiterState {
             }
             StepResult::Turn(turn @ (Turn::AlreadyHead | Turn::MustJoin)) => {
                 self.turn = turn;
+                // A slow master's offers all come too late, and could keep the request from joining.
+                if self.is_passed_over(context) && !self.has_joined_all {
+                    return self.join(context);
+                }
                 Step::TakeOffer(permits)
             }
             StepResult::BackedOff => Step::TakeOffer(permits),
@@ -320,7 +383,7 @@ impl WaiterState {
                 self.false_alarms = false_alarms + 1;
                 Step::Offer(free)
             }
-            Advice::SleepBehind { millis } => {
+            Advice::SleepBehind { millis } | Advice::SleepBehindReaders { millis } => {
                 self.tracked_permit = None;
                 Step::Sleep(Duration::from_millis(millis.into()))
             }
@@ -402,7 +465,9 @@ impl WaiterState {
             return self.choose_backoff();
         };
         let silent = self.process_ahead.take_if(|(_, at)| *at <= context.waited);
+        self.has_joined_all = self.suspects_leftover || self.is_passed_over(context);
         Step::Join(JoinPlan {
+            joins_all: self.has_joined_all,
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),
             tracked_permit: self.tracked_permit,

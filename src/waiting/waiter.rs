@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::join::Joiner;
 use super::progress::WaitProgress;
 use super::steps::{JoinPlan, Step, StepContext, StepResult, WaiterState};
-use super::{Access, Place, Trigger};
+use super::{Access, Place, Trigger, fair};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{LocalQueue, Turn};
 use crate::core::MasterSet;
@@ -125,12 +125,18 @@ impl<'a> Waiter<'a> {
             }
             let context = StepContext {
                 waited: self.joiner.began.elapsed(),
-                reaction_time: WAKE_REACTION
-                    + self.joiner.masters.short_timeout().min(WAKE_REACTION),
+                reaction_time: if progress.limits.is_fair {
+                    Duration::from_millis(self.joiner.reaction_millis.into())
+                } else {
+                    WAKE_REACTION + self.joiner.masters.short_timeout().min(WAKE_REACTION)
+                },
                 tries_at_polls: progress.limits.has_attempt_limit() && !progress.limits.is_paced,
                 has_tried: progress.attempts() > 0,
                 is_fair: progress.limits.is_fair,
             };
+            if context.is_fair && matches!(result, StepResult::NoQueue) {
+                fair::warn_if_unordered(self.joiner.masters);
+            }
             // With limited attempts, the first is due at once.
             if context.is_fair && !context.has_tried && progress.limits.has_attempt_limit() {
                 return Trigger::Retry;

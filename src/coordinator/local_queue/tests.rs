@@ -80,7 +80,7 @@ async fn a_task_on_other_connections_gets_no_local_hand_over() {
 #[tokio::test(start_paused = true)]
 async fn s19_one_task_tries_out_of_turn_if_the_head_is_stuck() {
     let (mut queue, [_, _, last]) = queue_of(Access::Exclusive);
-    queue.confirm_head_is_active();
+    queue.confirm_head_is_active(POLL_INTERVAL);
     advance(POLL_INTERVAL).await;
     assert!(queue.take_turn(2).is_err());
     advance(WAKE_REACTION).await;
@@ -106,7 +106,35 @@ async fn s19_a_holder_whose_lease_is_over_is_replaced() {
     assert_eq!(queue.choose_successor(&expired), Successor::WokenByMaster);
     assert_eq!(queue.leave(0), Departure::OthersRemain);
     assert_eq!(queue.choose_successor(&next), Successor::Nobody);
-    assert_eq!(queue.leave(1), Departure::WasLast { gave_up: false });
+    assert_eq!(
+        queue.leave(1),
+        Departure::WasLast {
+            is_contended: false
+        }
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn p3_a_fair_task_that_was_replaced_as_overdue_takes_its_place_back() {
+    let (mut queue, [_, _, _]) = queue_of(Access::Exclusive);
+    queue.mark_fair(2);
+    advance(POLL_INTERVAL).await;
+    for arrival in [2, 1, 0] {
+        assert_eq!(queue.take_turn(arrival), Ok(Turn::MustJoin));
+    }
+    assert!(queue.take_turn(1).is_err() && queue.take_turn(2).is_err());
+}
+
+#[test]
+fn p3_a_fair_process_leaves_other_queues_only_once_its_first_choice_has_accepted_it() {
+    let (mut queue, [head]) = queue_of(Access::Exclusive);
+    let [first, fallback] = [0, 1].map(MasterSet::only);
+    for joined in [first, fallback, first] {
+        assert_eq!(queue.record_fair_join(joined, false), None);
+    }
+    let obsolete = queue.record_fair_join(first, true);
+    assert_eq!(obsolete, Some((fallback, head.client)));
+    assert_eq!(queue.record_fair_join(first, true), None);
 }
 
 #[test]
@@ -116,7 +144,12 @@ fn a_task_that_forgoes_its_turn_has_not_given_up() {
         if !gave_up {
             queue.forgo_turn(0);
         }
-        assert_eq!(queue.leave(0), Departure::WasLast { gave_up });
+        assert_eq!(
+            queue.leave(0),
+            Departure::WasLast {
+                is_contended: gave_up
+            }
+        );
     }
 }
 
@@ -134,7 +167,7 @@ fn s18_an_offer_is_taken_once_and_only_within_the_size_of_the_semaphore() {
 #[test]
 fn a_change_of_connections_wakes_only_a_head_that_it_affects() {
     let (mut queue, [head]) = queue_of(Access::Exclusive);
-    queue.join_master(1, false);
+    queue.begin_join(WakeSource::Queue(1));
     assert!(queue.expects_wake_up());
     queue.on_connected();
     queue.on_disconnected(0);

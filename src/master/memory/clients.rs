@@ -114,7 +114,7 @@ impl Clients {
         }
     }
 
-    /// Does what `fair_join.lua` and `join.lua` do.
+    /// Does what `join/fair.lua` does.
     pub(super) fn join(
         &mut self,
         client: &Client,

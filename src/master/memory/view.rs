@@ -13,6 +13,7 @@ use super::MemoryMaster;
 use super::clients::Client;
 use super::server::Reachability;
 use crate::core::{Age, Moment, Takeover, Term, Ttl, fnv1a};
+use crate::master::queue::QueueServer;
 use crate::master::read::{Content, Page, Query, ReadFuture};
 use crate::master::{
     Command, ConnectionOwner, Eligibility, Fault, Listener, Master, MasterState, Need, Persistence,
@@ -180,13 +181,12 @@ impl Master for MemoryMasterView {
     }
 
     /// Only fair requests queue here. Others poll, and a release ends their backoff early.
-    fn queue_server_id(&self) -> Option<u64> {
-        None
-    }
-
-    fn fair_queue_server_id(&self) -> Option<u64> {
-        let id = fnv1a(self.address().as_bytes());
-        self.outage().is_none().then_some(id)
+    fn queue_server(&self) -> Option<QueueServer> {
+        self.outage().is_none().then(|| QueueServer {
+            id: fnv1a(self.address().as_bytes()),
+            is_only_for_fair_requests: true,
+            ..QueueServer::default()
+        })
     }
 
     fn reply_timeout(&self) -> Duration {

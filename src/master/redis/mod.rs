@@ -39,6 +39,7 @@ pub(super) use self::session::encoding::Encoded;
 pub(super) use self::wire::server_error::ServerError;
 use super::{Command, Fault, Master, MasterState, Need, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
+use crate::master::queue::QueueServer;
 use crate::master::read::{ClientList, Content, Page, Query, ReadFuture};
 
 pub(crate) struct RedisMaster {
@@ -141,10 +142,12 @@ impl Master for RedisMaster {
         })
     }
 
-    fn queue_server_id(&self) -> Option<u64> {
-        let session = self.link.session().ok()?;
-        let is_able = session.status.disqualified.is_none() && session.can_wake();
-        is_able.then_some(session.server_hash)
+    fn queue_server(&self) -> Option<QueueServer> {
+        self.link.queue_server()
+    }
+
+    fn server_time(&self) -> Option<Duration> {
+        self.link.server_time()
     }
 
     fn reply_timeout(&self) -> Duration {

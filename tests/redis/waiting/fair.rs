@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures::future::join_all;
 use redquorum::{Redlock, Wait};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::sleep;
@@ -112,4 +113,29 @@ async fn p3_a_dead_process_in_the_queue_holds_up_no_single_attempt() {
         .retry(crate::support::single_round());
     request.await.unwrap().release().await.unwrap();
     fleet.wait_until_queued("a", 0).await;
+}
+
+/// Each process's join fails on the sick master, and must not cost it its place on the next.
+#[tokio::test]
+async fn p3_fair_requests_keep_their_order_beside_a_master_that_refuses_writes() {
+    for setting in ["maxmemory", "min-replicas-to-write"] {
+        for sick in 0..3 {
+            let fleet = Fleet::start(3).await;
+            let processes = join_all((0..4).map(|_| fleet.client())).await;
+            let held = fleet.hold(processes[0].lock("a").ttl(LONG_TTL)).await;
+            fleet[sick].run(&format!("CONFIG SET {setting} 1")).await;
+            let mut waiters = Vec::new();
+            for redlock in &processes[1..] {
+                let request = redlock.lock("a").fair().wait(Wait::Forever);
+                waiters.push(tokio::spawn(request.into_future()));
+                fleet.wait_until_queued("a", waiters.len()).await;
+                sleep(ms(150)).await;
+            }
+            drop(held);
+            // Each holds the lock until the test has seen that, so a wrong order fails these waits.
+            for waiter in waiters {
+                drop(finished(waiter).await.unwrap().unwrap());
+            }
+        }
+    }
 }

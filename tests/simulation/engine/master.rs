@@ -290,6 +290,16 @@ impl Master {
 
     /// Executes a command whose words are separated by spaces, as another library would.
     pub(crate) fn run(&self, line: &str) {
+        let client = self.run_on_new_connection(line);
+        self.server().disconnect(client);
+    }
+
+    /// Subscribes a client that never reads, and whose connection stays open.
+    pub(crate) fn subscribe_for_good(&self, channel: &str) {
+        self.run_on_new_connection(&format!("SUBSCRIBE {channel}"));
+    }
+
+    fn run_on_new_connection(&self, line: &str) -> i64 {
         let mut server = self.server();
         let call = Call {
             client: server.connect(),
@@ -297,7 +307,7 @@ impl Master {
             cannot_compare_ttls: false,
         };
         server.execute(call, &Vec::from_iter(line.split(' ').map(Vec::from)));
-        server.disconnect(call.client);
+        call.client
     }
 
     pub(crate) fn flush_scripts(&self) {

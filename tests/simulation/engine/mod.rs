@@ -13,5 +13,6 @@ pub(crate) mod runner;
 pub(crate) mod scheduler;
 mod sentinel;
 pub(crate) mod server;
+pub(crate) mod sickness;
 mod timeline;
 pub(crate) mod world;

@@ -1,4 +1,5 @@
-//! Runs one seed: its faults, the recovery, and the final checks.
+//! Runs one seed: its faults, the recovery, and the final checks. Some seeds then have a second
+//! run, beside a sick minority of masters (`sickness.rs`).
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,9 +9,11 @@ use super::failover;
 use super::faults::FaultInjector;
 use super::master::Master;
 use super::scheduler::{PANIC, Scheduler};
+use super::sickness;
 use super::world::World;
 use crate::checks::coverage::Coverage;
 use crate::checks::leaks;
+use crate::workload::contention::Plan;
 use crate::workload::setting::{Planted, Setting};
 
 /// What became of a run.
@@ -26,27 +29,40 @@ pub(crate) struct Outcome {
 /// Runs a seed, with or without a log.
 pub(crate) fn run(seed: u64, planted: Planted, logs: bool) -> Outcome {
     PANIC.set(None);
-    let (world, result);
     if failover::has_seed(seed) {
-        world = World::new(Setting::of_failover(seed, planted), logs);
-        result = failover::run(&world);
-    } else {
-        world = World::new(Setting::of(seed, planted).with_some_min_validity(), logs);
-        result = Runner::new(&world).until_over();
+        let world = World::new(Setting::of_failover(seed, planted), logs);
+        return Outcome::of(&world, failover::run(&world));
     }
-    let broken = result.err();
-    let simulated = now();
+    let world = World::new(Setting::of(seed, planted).with_some_min_validity(), logs);
+    let result = Runner::new(&world).until_over();
+    let first = Outcome::of(&world, result);
+    if first.broken.is_some() || planted != Planted::Nothing || !sickness::has_seed(seed) {
+        return first;
+    }
+    let plan = Plan::of_seed(seed);
+    let world = World::new(sickness::setting_of(seed, &plan), logs);
+    let mut both = Outcome::of(&world, sickness::run(&world, &plan).map(drop));
+    both.coverage.add(&first.coverage);
+    both.simulated += first.simulated;
+    if both.broken.is_none() {
+        both.log.splice(..0, first.log);
+    }
+    both
+}
 
-    redquorum::simulation::seed(None);
-    redquorum::simulation::set_wall_time(None);
-    let mut log = vec![format!("{:?}", world.setting)];
-    log.extend(world.log.borrow_mut().take());
-    Outcome {
-        seed,
-        log,
-        broken,
-        coverage: world.coverage.take(),
-        simulated,
+impl Outcome {
+    fn of(world: &World, result: Result<(), String>) -> Self {
+        redquorum::simulation::seed(None);
+        redquorum::simulation::set_wall_time(None);
+        let mut log = vec![format!("{:?}", world.setting)];
+        log.extend(world.log.borrow_mut().take());
+        Self {
+            seed: world.setting.seed,
+            log,
+            broken: result.err(),
+            coverage: world.coverage.take(),
+            simulated: now(),
+        }
     }
 }
 

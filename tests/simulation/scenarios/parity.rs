@@ -53,7 +53,13 @@ const RELEASE_SHARED: &str = script!(
     "wake",
     "shared/release"
 );
-const JOIN: &str = script!("format/base", "format/lock", "format/queue", "join");
+const JOIN: &str = script!(
+    "format/base",
+    "format/lock",
+    "format/queue",
+    "join/base",
+    "join/plain"
+);
 const READ_LOCKS: &str = script!("format/base", "format/lock", "format/queue", "read");
 
 /// What is done with a token. Releases take no notice of the time.

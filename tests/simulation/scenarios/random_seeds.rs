@@ -214,6 +214,7 @@ const WANTED: &[&str] = &[
     "several locks were taken",
     "the quarantine refused a vote",
     "there was no quorum",
+    "clients contended beside a sick master",
     // Jobs, tickets and `unlock`.
     "P2 applied to a job",
     "a job ran",

@@ -103,10 +103,9 @@ fn p3_a_writer_waits_only_for_the_readers_that_came_first() {
     }
 }
 
-/// Readers ask only the preferred master who waits. Behind their short TTL, no sleep of the writer
-/// lasts for a whole poll interval.
+/// Readers ask only the preferred master who waits, so the writer must queue on all the others.
 #[test]
-fn p3_a_writer_returns_to_the_preferred_master_behind_short_read_locks() {
+fn p3_a_writer_that_is_cut_off_from_the_preferred_master_is_not_starved_by_readers() {
     let mut sim = Simulation::of(3);
     const PREFERRED: usize = 2;
     sim.world.network().set_path(1, PREFERRED, Flaw::DEAF);
@@ -125,12 +124,30 @@ fn p3_a_writer_returns_to_the_preferred_master_behind_short_read_locks() {
         redlock.lock("r0").await.is_ok()
     });
     sim.run_until(1_000);
+    assert_eq!(written.try_recv(), Ok(true));
+}
+
+/// New waiters and readers look there. Behind a short TTL, no sleep of the waiter lasts for a whole
+/// poll interval.
+#[test]
+fn p3_a_waiter_returns_to_the_preferred_master_behind_a_short_ttl() {
+    let mut sim = Simulation::of(3);
+    const PREFERRED: usize = 2;
+    let _held = sim.start(0, async |redlock| {
+        redlock.lock("r0").ttl(ms(300)).auto_extend().await
+    });
+    sim.start(1, async |redlock| {
+        sleep(ms(50)).await;
+        redlock.lock("r0").await
+    });
+    sim.run_until(0);
+    sim.world.network().set_path(1, PREFERRED, Flaw::DEAF);
+    sim.run_until(1_000);
     let queues = Vec::from_iter(sim.world.masters.iter().map(Master::has_queue));
     assert!(queues.contains(&true) && !queues[PREFERRED], "{queues:?}");
-    assert!(written.try_recv().is_err(), "the readers overtake it");
     sim.world.network().set_path(1, PREFERRED, Flaw::default());
-    sim.run_until(4_000);
-    assert_eq!(written.try_recv(), Ok(true));
+    sim.run_until(6_000);
+    assert!(sim.world.masters[PREFERRED].has_queue());
 }
 
 /// The new primary refuses writes until it has a replica.

@@ -2,6 +2,7 @@
 
 mod cancellation;
 pub(crate) mod client;
+pub(crate) mod contention;
 pub(crate) mod failover_client;
 pub(crate) mod failover_plan;
 pub(crate) mod fleet;

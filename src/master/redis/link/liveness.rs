@@ -190,6 +190,11 @@ impl Liveness {
         matches!(self.state, State::Silent | State::Verifying)
     }
 
+    /// For how long the connection has answered nothing, if it is silent.
+    pub(super) fn silence(&self) -> Option<Duration> {
+        self.is_silent().then_some(self.silence)
+    }
+
     /// Whether the connection is silent, and has not even replied slowly since.
     pub(super) fn has_stopped_replying(&self) -> bool {
         self.is_silent() && self.replied_at < self.silent_since

@@ -56,6 +56,7 @@ use self::liveness::{Event, Liveness, State};
 use self::parked::ParkedCommands;
 use self::probe::LatestProbe;
 use crate::core::{Moment, Term};
+use crate::master::queue::QueueServer;
 use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::route::{Dialer, Discovery, Route};
 use crate::master::redis::session::{Cause, QueuedCommand, Session};
@@ -274,6 +275,26 @@ impl Link {
             .clone()
             .filter(|_| !queue.liveness.is_silent());
         session.ok_or_else(|| queue.fault())
+    }
+
+    pub(crate) fn queue_server(&self) -> Option<QueueServer> {
+        let queue = self.queue();
+        let (session, liveness) = (queue.session.as_ref()?, &queue.liveness);
+        let is_able = session.status.disqualified.is_none() && session.can_wake();
+        is_able.then(|| QueueServer {
+            id: session.server_hash,
+            silence: liveness.silence(),
+            round_trip: liveness.round_trip(),
+            shortest_round_trip: liveness.shortest_round_trip(),
+            reply_timeout: self.reply_timeout(),
+            refuses_writes: session.write_refusal().is_some(),
+            is_only_for_fair_requests: false,
+        })
+    }
+
+    pub(crate) fn server_time(&self) -> Option<Duration> {
+        let session = self.queue().session.clone()?;
+        lock(&session.status.clock).latest(self.master_info.eligibility.clock.now())
     }
 
     /// Like `session`, but waits for a connection in progress. Also waits for a silent connection,

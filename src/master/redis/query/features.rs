@@ -7,7 +7,7 @@ use ::redis::Value;
 
 use crate::master::redis::session::Session;
 use crate::master::redis::wire::permissions::{
-    self, FENCED_LOCKS, LISTING, READ_LOCKS, RequiredCommands,
+    self, FENCED_LOCKS, LISTING, QUEUE_RULES, QUEUES, READ_LOCKS, RequiredCommands,
 };
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::refused::refusals;
@@ -18,7 +18,7 @@ pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
     let (calls, keys) = if session.capabilities.runs_scripts() {
         let prefix = &session.master_info.eligibility.key_prefix;
         let needed = Vec::from_iter(BTreeSet::from_iter(
-            [FENCED_LOCKS, READ_LOCKS, LISTING].concat(),
+            [FENCED_LOCKS, READ_LOCKS, LISTING, QUEUES].concat(),
         ));
         let calls = refusals(&session.connection, prefix, &needed);
         tokio::join!(calls, missing_key_rule(session))
@@ -41,6 +41,12 @@ pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
         ("read locks fail", rules(READ_LOCKS)),
         ("listing locks fails", rules(LISTING)),
     ];
+    // A server or proxy without RESP3 can't wake waiters either, but no rule would mend that.
+    let is_denied = |call| calls.get(call) == Some(&ServerError::DeniedCommand);
+    let queues = QUEUES.iter().any(is_denied).then(|| {
+        let failure = "waiters can't be woken, and fair requests keep no order";
+        (failure, QUEUE_RULES.to_owned())
+    });
     let renaming = if calls
         .values()
         .any(|error| *error == ServerError::UnknownCommand)
@@ -54,7 +60,7 @@ pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
         Some(remedy) => remedy.to_owned(),
         None => format!("allow {rules}{renaming}"),
     };
-    let features = fenced.into_iter().chain(others);
+    let features = fenced.into_iter().chain(others).chain(queues);
     features
         .filter(|(_, rules)| !rules.trim().is_empty())
         .map(|(failure, rules)| format!("{failure} here: {}", remedy(rules.trim())).into())

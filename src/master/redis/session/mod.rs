@@ -377,9 +377,13 @@ impl Session {
     pub(crate) fn interpret_reply(
         &self,
         command: &Command,
-        answer: RedisResult<Value>,
+        mut answer: RedisResult<Value>,
         asked: Moment,
     ) -> Reply {
+        if let Ok(value) = &mut answer {
+            let time = protocol::take_server_time(command, value);
+            self.master_info.record_clock(&self.status, time, asked);
+        }
         let eligibility = &self.master_info.eligibility;
         let error = ServerError::of_answer(&answer);
         let mut reply = protocol::parse_reply(command, answer);

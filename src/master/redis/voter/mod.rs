@@ -29,6 +29,7 @@ use self::persistence::syncs_always;
 use self::stamp::Stamp;
 use self::unrelated::OriginalPrimary;
 pub(crate) use self::unrelated::UNRELATED_SERVERS_WARNING;
+use crate::core::server_clock::ServerClock;
 use crate::core::{History, Moment, Overlaps, Quarantine, Replication, Sighting, Term};
 use crate::master::redis::route::Route;
 use crate::master::redis::wire::connection::Connection;
@@ -69,6 +70,8 @@ pub(crate) struct ServerStatus {
     /// replace this term later.
     pub(crate) server_term: Term,
     pub(crate) replication: Replication,
+    /// The server's clock, as each `INFO` and each fair join has shown it.
+    pub(crate) clock: Mutex<ServerClock>,
     /// How long a replaced primary may keep granting locks. `None` if the master can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
     /// When the latest `INFO` was asked for, and the replicas that it has shown.
@@ -170,6 +173,7 @@ impl MasterInfo {
         // The stamp is an earlier reading of the server's clock, made by the client that stored it.
         self.record_time(&server, stamp.map(|stamp| stamp.first), None);
         self.record_time(&server, server.time, Some(asked));
+        self.record_clock(&status, server.time, asked);
         if let Some(server_term) = proof.and_then(|since| self.continue_term(&server, since)) {
             status.server_term = server_term;
         }
@@ -198,6 +202,7 @@ impl MasterInfo {
         let (asked, counted) = (self.eligibility.clock.now(), Instant::now());
         let info = Info::ask(connection).await?;
         self.record_time(&info.replication(), info.time, Some(asked));
+        self.record_clock(status, info.time, asked);
         if info.generation() == status.generation {
             let took = self.eligibility.clock.now().since(asked);
             let replicas = Replicas::of(&info, took);
@@ -211,6 +216,18 @@ impl MasterInfo {
         let is_same =
             |found| Some(found) == status.generation && self.overlaps(&info) == status.overlaps;
         Ok(info.generation().is_none_or(is_same))
+    }
+
+    /// Records the server's time, if a command that was sent at `asked` has just returned it.
+    pub(crate) fn record_clock(
+        &self,
+        status: &ServerStatus,
+        time: Option<Duration>,
+        asked: Moment,
+    ) {
+        if let Some(time) = time {
+            lock(&status.clock).record(time, Some(asked), self.eligibility.clock.now());
+        }
     }
 
     /// Retries storing the stamp that dates the server. Returns whether the stamp exists now.
@@ -324,6 +341,7 @@ impl MasterInfo {
         Ok(ServerStatus {
             server_term,
             replication: info.replication(),
+            clock: Mutex::default(),
             overlaps,
             replicas: watch::Sender::new((Instant::now(), Replicas::of(&info, Duration::ZERO))),
             last_hang: watch::Sender::new(None),

@@ -40,6 +40,10 @@ pub(crate) const READ_LOCKS: RequiredCommands = &[
 pub(crate) const LISTING: RequiredCommands =
     &["PTTL KEY", "SCAN 0 COUNT 1", "TIME", "ZRANGE KEY 0 0"];
 
+/// What the queues of waiters need besides the commands of read locks, and the ACL rules for that.
+pub(crate) const QUEUES: RequiredCommands = &["PUBLISH redquorum:none none"];
+pub(crate) const QUEUE_RULES: &str = "+subscribe +publish &redquorum:*";
+
 /// The ACL rules for the commands that every kind of lock needs.
 const LOCKS: &str = "+set +get +del +pexpire +eval +evalsha";
 

@@ -1,5 +1,8 @@
 //! Encodes lock commands as Redis commands, and parses their replies.
 
+use std::mem;
+use std::time::Duration;
+
 use ::redis::{Arg, Cmd, RedisError, RedisResult, Value, cmd};
 
 use super::sanitize::sanitize;
@@ -178,7 +181,12 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
         }
         Action::Join(joining, silent) => {
             let is_shared = u8::from(command.token.is_shared());
-            script.arg((2, key, command.queue(), join(joining), is_shared, silent))
+            script.arg((2, key, command.queue(), join(joining), is_shared));
+            match (joining.order, silent) {
+                (None, _) => script.arg(silent),
+                (Some(order), None) => script.arg(("", order.reaction_millis, order.sent_at)),
+                (Some(order), _) => script.arg((silent, order.reaction_millis, order.sent_at)),
+            }
         }
         Action::JoinSemaphore {
             join: joining,
@@ -245,6 +253,21 @@ fn parse_advice(value: &Value) -> Reply {
     let numbers: Option<Vec<i64>> = items.iter().map(number).collect();
     let advice = numbers.and_then(|numbers| Advice::parse(&numbers));
     advice.map(Answer::Advice).ok_or_else(mismatched_reply)
+}
+
+/// Removes the server's time from the reply to a fair join, which leaves the reply to any join.
+pub(crate) fn take_server_time(command: &Command, answer: &mut Value) -> Option<Duration> {
+    let (Action::Join(Join { order: Some(_), .. }, _), Value::Array(pair)) =
+        (command.action, &mut *answer)
+    else {
+        return None;
+    };
+    let [Value::Int(millis), advice] = &mut pair[..] else {
+        return None;
+    };
+    let time = Duration::from_millis((*millis).try_into().ok()?);
+    *answer = mem::replace(advice, Value::Nil);
+    Some(time)
 }
 
 /// The fault for a reply that can't belong to its command. The reply is not quoted, because it may

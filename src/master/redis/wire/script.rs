@@ -37,8 +37,8 @@ scripts! {
     TAKE_EACH_FENCED: "each/begin", "take_fenced", "each/end";
     TAKE_EACH_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "each/begin", "shared/take", "shared/share", "each/end";
     RELEASE_EACH_SHARED: "format/base", "format/lock", "format/queue", "wake", "each/begin", "shared/release", "each/end";
-    JOIN: "format/base", "format/lock", "format/queue", "join";
-    FAIR_JOIN: "format/base", "format/lock", "format/queue", "fair_join", "join";
+    JOIN: "format/base", "format/lock", "format/queue", "join/base", "join/plain";
+    FAIR_JOIN: "format/base", "format/lock", "format/queue", "join/base", "join/fair";
     JOIN_SEMAPHORE: "format/base", "format/lock", "format/queue", "permit/offer", "permit/join";
     READ: "format/base", "format/lock", "format/queue", "read";
     SWAP: "swap";
@@ -75,7 +75,7 @@ pub(crate) fn for_command(command: &Command) -> Option<&'static LuaScript> {
         (Action::ReleaseAndWake(_), false) => &RELEASE_AND_WAKE,
         (Action::Release | Action::ReleaseAndWake(_), true) => &RELEASE_SHARED,
         (Action::KeepFor(_) | Action::Swap(..), _) => &SWAP,
-        (Action::Join(join, _), _) if join.keeps_order => &FAIR_JOIN,
+        (Action::Join(join, _), _) if join.order.is_some() => &FAIR_JOIN,
         (Action::Join(..), _) => &JOIN,
         (Action::JoinSemaphore { .. }, _) => &JOIN_SEMAPHORE,
         (Action::Take(_) | Action::Check | Action::ReadMarker | Action::Leave(_), _)

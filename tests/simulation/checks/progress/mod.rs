@@ -63,6 +63,7 @@ pub(crate) mod holding;
 pub(crate) mod outage;
 pub(crate) mod results;
 pub(crate) mod ties;
+pub(crate) mod turns;
 pub(crate) mod verdict;
 pub(crate) mod waiting;
 

@@ -25,11 +25,11 @@ use crate::workload::lock_spec::{Kind, LockSpec};
 
 /// How long a lock may stay free beside a waiter, without timeouts: a lost notification costs a
 /// poll (S19), and so does a dead process at the head of the queue.
-const LONGEST_IDLE: Duration = ms(2000);
+pub(super) const LONGEST_IDLE: Duration = ms(2000);
 
 /// How many requests may be served before a waiter, of those that came [`LONGEST_IDLE`] or more
 /// after it.
-const MOST_OVERTAKEN: usize = 20;
+pub(super) const MOST_OVERTAKEN: usize = 20;
 
 /// What a client may send to one master about one resource in a second, and in addition for each
 /// request or grant of it.

@@ -155,7 +155,7 @@ struct Connection {
     answered_at: Option<Duration>,
     /// When the client has read the reply to the `PING` in the last step of its handshake.
     in_use_since: Option<Duration>,
-    /// The server has refused a write, which is a reason to dial it.
+    /// The server has refused a write of the client, on any of its connections, which is a reason to dial it.
     has_refused: bool,
     /// Together, these two are a reason to check whether the address has moved.
     has_replicas: bool,
@@ -332,14 +332,14 @@ impl Network {
             connection.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
+        let mut is_refusal = false;
         if let Payload::Data(bytes) = &connection.replies[0].payload {
             let text = String::from_utf8_lossy(bytes);
             if text.contains("+PONG") {
                 connection.in_use_since.get_or_insert(now());
             }
-            connection.has_refused |= ["LOADING", "NOREPLICAS", "READONLY"]
-                .iter()
-                .any(|code| text.contains(code));
+            let refusals = ["LOADING", "NOREPLICAS", "OOM", "READONLY"];
+            is_refusal = refusals.iter().any(|code| text.contains(code));
             if connection.ready_at.is_none_or(|time| time >= now()) {
                 connection.has_replicas |= text.contains("repl_backlog_active:1");
                 connection.had_late_handshake =
@@ -350,6 +350,12 @@ impl Network {
             connection.has_unchecked_hang |=
                 previous.is_some_and(|at| now() >= at + dial_limits::HANG);
         }
+        if is_refusal {
+            for open in &self.paths[connection.client][connection.master].open {
+                self.connections[*open].has_refused = true;
+            }
+        }
+        let connection = &mut self.connections[id];
         Poll::Ready(match connection.replies[0].payload {
             Payload::Close => Payload::Close,
             _ => connection.replies.pop_front().unwrap().payload,

@@ -33,6 +33,8 @@ pub(crate) struct Server {
     pub(crate) started: u64,
     /// It answers, but refuses all commands that need its data.
     pub(crate) is_loading: bool,
+    /// It refuses the commands that need more memory.
+    pub(crate) is_out_of_memory: bool,
     pub(crate) refuses_logins: bool,
     /// What it tells its clients by itself.
     pub(crate) pushes: Vec<(i64, Vec<u8>)>,
@@ -131,6 +133,7 @@ impl Server {
             run_id,
             started: now,
             is_loading: false,
+            is_out_of_memory: false,
             refuses_logins: false,
             pushes: Vec::new(),
             killed: Vec::new(),

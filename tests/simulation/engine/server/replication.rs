@@ -108,6 +108,8 @@ impl Server {
             "READONLY You can't write against a read only replica."
         } else if self.options.needs_replica && self.replication.replicas == 0 {
             "NOREPLICAS Not enough good replicas to write."
+        } else if self.is_out_of_memory && ["SET", "HINCRBY", "ZADD"].contains(&command) {
+            "OOM command not allowed when used memory > 'maxmemory'."
         } else {
             return None;
         };

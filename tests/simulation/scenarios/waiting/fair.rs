@@ -1,7 +1,10 @@
 //! Fair requests are served in order of arrival across processes (P3). The workers of the random
-//! seeds make fair requests during faults; here the masters are healthy, as the promise demands.
+//! seeds make fair requests during faults, and `sick_minority.rs` checks the order beside a sick master.
+
+use std::time::Duration;
 
 use futures::future::join_all;
+use redquorum::core::Vote;
 use redquorum::{Redlock, Request, Retry, Wait};
 use redquorum_test_support::kind::Kind;
 use redquorum_test_support::order::{Ledger, Style, burst, rush};
@@ -10,6 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use super::{ROUND_TRIP, SETTLE, connect, delay_newest, hold, hold_plain, play};
 use crate::engine::clock::{ms, now};
+use crate::engine::network::Health;
+use crate::engine::world::World;
 
 #[test]
 fn p3_a_burst_of_fair_requests_is_not_overtaken() {
@@ -51,6 +56,82 @@ fn p3_fair_requests_of_any_style_keep_their_order() {
     }
 }
 
+/// Makes eight requests, 200 ms apart, behind a holder that releases after two seconds.
+async fn assert_order_behind_holder(world: &World, processes: usize, delay: Duration) {
+    let holder = connect(world).await;
+    let held = hold(Kind::Plain.call(&holder, "a")).await;
+    for master in 0..world.masters.len() {
+        world.delay(0, master, delay);
+    }
+    let processes = join_all((0..processes).map(|_| connect(world))).await;
+    let (ledger, mut requests) = (Ledger::new(), JoinSet::new());
+    for number in (0..processes.len()).cycle().take(8) {
+        let request = processes[number].lock("a");
+        requests.spawn(
+            ledger
+                .clone()
+                .request(number, request, Style::Guard, ms(20)),
+        );
+        sleep(ms(200)).await;
+    }
+    sleep(ms(400)).await;
+    drop(held);
+    requests.join_all().await;
+    assert_eq!(ledger.overtakings(), [""; 0]);
+}
+
+#[test]
+fn p3_fair_requests_keep_their_order_with_distant_masters() {
+    for (masters, processes) in [(1, 1), (3, 1), (3, 2), (5, 8)] {
+        for one_way in [60, 125] {
+            println!("{masters} masters, {processes} processes, {one_way} ms");
+            play(masters, async move |world| {
+                assert_order_behind_holder(world, processes, ms(one_way)).await;
+            });
+        }
+    }
+}
+
+/// The stall covers some of the requests, or the release, or some of the hand-overs.
+#[test]
+fn p3_fair_requests_keep_their_order_through_a_stall_of_the_only_server() {
+    for processes in [1, 2, 8] {
+        for length in [300, 1_500] {
+            for begins in [100, 450, 800, 1_300, 1_900, 2_050, 2_100] {
+                println!("{processes} processes, {length} ms from {begins} ms");
+                play(1, async move |world| {
+                    let stall = async {
+                        for (time, health) in [(begins, Health::Stalled), (length, Health::Up)] {
+                            sleep(ms(time)).await;
+                            world.set_health(0, health);
+                        }
+                    };
+                    tokio::join!(biased; stall, assert_order_behind_holder(world, processes, ms(0)));
+                });
+            }
+        }
+    }
+}
+
+#[test]
+fn p4_a_fair_request_that_gives_up_does_not_call_a_free_lock_held() {
+    play(3, async |world| {
+        let held = hold_plain(world).await;
+        let mut first = connect(world).await.lock("a").fair().into_future();
+        timeout(SETTLE, &mut first).await.unwrap_err();
+        drop(held);
+        let request = connect(world).await.lock("a").fair().wait(SETTLE);
+        let error = request.await.unwrap_err();
+        assert!(error.is_busy());
+        assert_eq!(error.report().unwrap().count(Vote::No), 0);
+        let message = error.to_string();
+        assert!(
+            message.contains("is free, but an earlier request"),
+            "{message}"
+        );
+    });
+}
+
 /// Whatever comes before the fair request in its process must keep the process's place.
 #[test]
 fn p3_a_fair_request_keeps_its_place_behind_other_kinds() {
@@ -90,7 +171,8 @@ fn s19_a_fair_request_that_is_not_polled_loses_its_place() {
             drop(held);
             let released = now();
             let _held = waiter.await.unwrap().unwrap();
-            assert!(now() - released <= ms(1_250) + 3 * ROUND_TRIP);
+            // A poll, and then the time in which a process that is 300 ms away can react.
+            assert!(now() - released <= ms(1_400) + 3 * ROUND_TRIP);
         });
     }
 }

@@ -8,6 +8,7 @@ mod hung_queue;
 mod leftovers;
 mod needless_attempts;
 mod order;
+mod sick_minority;
 mod wakeup;
 
 use std::cell::Cell;

@@ -1,0 +1,122 @@
+//! Decides on which master a process queues for a lock, and how long it waits for that master before
+//! it moves on. There is no I/O.
+//!
+//! The next master's queue is empty, so a waiter that moves there alone overtakes all others. So all
+//! clients [rank](lead) the masters alike, and leave one only for a reason that the others see too:
+//!
+//! | the master | other requests | fair requests |
+//! |---|---|---|
+//! | is far, or a little slow | stay | stay |
+//! | has become much slower than a quorum | leave | stay, because a busy client can measure that wrongly |
+//! | is late | leave after the short timeout | leave after 400 ms, or after 2 s if the others are no quorum |
+//! | refuses writes | leave | leave when it refuses their join |
+//!
+//! Clients can still disagree. For example, a new client takes a slow master for a distant one. So
+//! a waiter that keeps being passed over joins the queues of all masters (`waiting/steps.rs`).
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use crate::core::{MasterSet, Quorum, lead};
+use crate::master::queue::QueueServer;
+use crate::settings::timing::{
+    FAIR_PATIENCE, FAIR_PATIENCE_WITHOUT_QUORUM, JOIN_TIMEOUT, SHORT_TIMEOUT, reply_timeout,
+};
+
+/// What a client knows of its masters.
+pub(crate) struct QueueServers<'a> {
+    /// By master. `None` if the master can't wake this process.
+    pub(crate) servers: &'a [Option<QueueServer>],
+    /// The masters that are neither silent nor down.
+    pub(crate) reachable: MasterSet,
+    pub(crate) quorum: Quorum,
+    pub(crate) short_timeout: Duration,
+}
+
+/// The master that keeps a lock's queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Choice {
+    pub(crate) master: usize,
+    /// Where other requests may be queueing, because `master` is slow. A fair request queues there
+    /// too, or they would pass it.
+    pub(crate) second: Option<usize>,
+    /// After this time, the master's reply is late.
+    pub(crate) timeout: Duration,
+    /// How much longer to wait for a late reply, before moving on.
+    pub(crate) patience: Duration,
+    /// How long a process in this queue may take to react to a wake-up, if it keeps the order.
+    pub(crate) reaction_time: Duration,
+}
+
+impl QueueServers<'_> {
+    /// Chooses among `candidates`. `keeps_order` says that the process has a fair request.
+    pub(crate) fn choose(
+        &self,
+        key: &[u8],
+        candidates: MasterSet,
+        keeps_order: bool,
+    ) -> Option<Choice> {
+        let first_without = |is_avoided: &dyn Fn(&QueueServer) -> bool| {
+            let usable = candidates.iter().filter_map(|master| {
+                let server = self.servers[master].as_ref()?;
+                let is_usable = match server.silence {
+                    Some(silence) => keeps_order && silence < self.fair_patience(master, server),
+                    None => keeps_order || !server.is_only_for_fair_requests,
+                };
+                (is_usable && !is_avoided(server)).then_some((master, server.id))
+            });
+            lead(usable, key)
+        };
+        let master = first_without(&|server| !keeps_order && self.is_sick(server))
+            .or_else(|| first_without(&|_| false))?;
+        let server = self.servers[master].as_ref()?;
+        let second = (keeps_order && self.is_slow(server))
+            .then(|| first_without(&|other| other.refuses_writes || self.is_slow(other)));
+
+        let timeout = server
+            .reply_timeout
+            .max(self.short_timeout.min(JOIN_TIMEOUT));
+        let patience = self.fair_patience(master, server).saturating_sub(timeout);
+        Some(Choice {
+            master,
+            second: second.flatten(),
+            timeout,
+            patience: patience * u32::from(keeps_order),
+            reaction_time: reaction_time(server),
+        })
+    }
+
+    fn is_sick(&self, server: &QueueServer) -> bool {
+        let has_slowed = is_much_slower(server, server.shortest_round_trip);
+        server.refuses_writes || has_slowed && self.is_slow(server)
+    }
+
+    /// Whether the server is much slower than a quorum.
+    fn is_slow(&self, server: &QueueServer) -> bool {
+        let others = self.servers.iter().flatten();
+        let faster = others.filter(|other| is_much_slower(server, other.round_trip));
+        self.quorum.is_met_by(faster.count())
+    }
+
+    /// For how long a fair request waits for an answer from this master.
+    fn fair_patience(&self, master: usize, server: &QueueServer) -> Duration {
+        let others = self.reachable.without(MasterSet::only(master));
+        if self.quorum.is_met_by(others.len()) {
+            reaction_time(server)
+        } else {
+            FAIR_PATIENCE_WITHOUT_QUORUM
+        }
+    }
+}
+
+fn reaction_time(server: &QueueServer) -> Duration {
+    FAIR_PATIENCE.max(reply_timeout(server.round_trip))
+}
+
+/// A link measures its round trip again once replies take half as long, so this never stays true
+/// after a recovery.
+fn is_much_slower(server: &QueueServer, round_trip: Duration) -> bool {
+    server.round_trip > 2 * round_trip + SHORT_TIMEOUT
+}

@@ -1,0 +1,48 @@
+-- Joins a lock's queue, unless a new waiter finds the lock available and nobody ahead. Uses base.lua.
+
+-- More unresponsive processes may be behind the first, so this drops all that are ahead. Live ones
+-- get a notification, and join again at their old position.
+local function drop_all_ahead(first, score)
+  while first and first ~= process do
+    redis.call('PUBLISH', first, 'free:' .. lock)
+    redis.call('ZREM', queue, first)
+    first, score = first_or_own()
+  end
+  return first, score
+end
+
+local first, score = first_or_own()
+if score == stale_score then
+  first, score = drop_all_ahead(first, score)
+end
+first, score = drop_gone(first, score)
+if not first then
+  return false
+end
+
+local function arrival()
+  local time = redis.call('TIME')
+  local micros = time[1] * 1000000 + time[2] - waited * 1000
+  -- The score must change with every join, because others take that as the first process's heartbeat.
+  return micros == score and micros + 1 or micros
+end
+
+-- PUBLISH always comes before ZADD: a process that may not publish stays out of this queue.
+if is_available and first == process then
+  if score == 0 and waited > 0 then
+    -- The process has already waited, and must have a place if another is faster again.
+    redis.call('PUBLISH', process, '')
+    enter(arrival())
+  end
+  return 0
+end
+
+local will_wake = notify_holder(first)
+if token == false and score > 0 then
+  -- The last holder did not know that others wait.
+  score = -score
+  redis.call('PUBLISH', first, 'free:' .. lock)
+  set_score(first, score)
+end
+enter(arrival())
+return advise(first, score, will_wake)

@@ -1,0 +1,172 @@
+//! A sick minority of the masters starves nobody, and fair requests keep their order beside it (P3).
+//! Each run has the checks of `checks/progress/turns.rs`. The random seeds combine these cases.
+
+use std::rc::Rc;
+
+use crate::checks::progress::turns::Turns;
+use crate::engine::clock::ms;
+use crate::engine::sickness::{self, Sickness};
+use crate::engine::world::World;
+use crate::workload::contention::{Layout, Load, Plan};
+
+fn run(plan: &Plan) -> Rc<Turns> {
+    let world = World::new(sickness::setting_of(0, plan), false);
+    sickness::run(&world, plan).unwrap_or_else(|broken| panic!("{broken}\n{plan:?}"))
+}
+
+fn beside(load: Load, sicknesses: &[Sickness]) -> Plan {
+    Plan {
+        masters: if sicknesses.len() > 1 { 5 } else { 3 },
+        sicknesses: sicknesses.to_vec(),
+        ..Plan::of(load)
+    }
+}
+
+/// Every kind of lock, with one task in each process or with two.
+fn assert_nobody_starves(plan: impl Fn(Load) -> Plan) {
+    for (number, load) in Load::ALL.into_iter().enumerate() {
+        let (clients, tasks) = [(4, 1), (3, 2)][number % 2];
+        let plan = Plan {
+            clients,
+            tasks,
+            ..plan(load)
+        };
+        let longest = run(&plan).longest_wait();
+        assert!(longest <= ms(4_000), "{longest:?}, {plan:?}");
+    }
+}
+
+#[test]
+fn p3_a_master_that_is_a_little_slow_starves_nobody() {
+    assert_nobody_starves(|load| beside(load, &[Sickness::Slow(ms(30))]));
+}
+
+#[test]
+fn p3_two_masters_that_refuse_writes_or_stall_starve_nobody() {
+    let sicknesses = [Sickness::OutOfMemory, Sickness::Hiccups(ms(90))];
+    assert_nobody_starves(|load| beside(load, &sicknesses));
+}
+
+#[test]
+fn p3_a_dead_clients_key_on_the_queues_master_starves_nobody() {
+    assert_nobody_starves(|load| beside(load, &[Sickness::Leftover]));
+}
+
+/// New clients take the master for a distant one and queue there, while the others have left it.
+#[test]
+fn p3_clients_that_have_never_known_a_slow_master_healthy_are_not_starved() {
+    assert_nobody_starves(|load| Plan {
+        latecomers: 2,
+        ..beside(load, &[Sickness::Slow(ms(200))])
+    });
+}
+
+#[test]
+fn a_master_that_has_become_much_slower_costs_no_turns() {
+    for load in [Load::Plain, Load::OneOf, Load::LockAll] {
+        let [healthy, sick] = [&[][..], &[Sickness::Slow(ms(250))]]
+            .map(|sicknesses| run(&beside(load, sicknesses)).recent());
+        assert!(10 * sick >= 9 * healthy, "{load:?}: {sick} of {healthy}");
+    }
+}
+
+/// If the others avoided that master, the client beside it would queue alone.
+#[test]
+fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
+    for far in 0..3 {
+        let plan = Plan {
+            layout: Layout::Outpost(far),
+            far: ms(80),
+            clients: 4,
+            ..Plan::of(Load::Plain)
+        };
+        let longest = run(&plan).longest_wait();
+        assert!(
+            longest <= 4 * (plan.section + 2 * plan.far),
+            "m{far}: {longest:?}"
+        );
+    }
+}
+
+/// The reply that says that the release has woken another process comes after the next request.
+#[test]
+fn p3_a_process_with_long_sections_does_not_keep_a_lock_whose_queue_is_on_a_slow_master() {
+    let plan = Plan {
+        clients: 2,
+        section: ms(150),
+        ..beside(Load::Plain, &[Sickness::Slow(ms(30))])
+    };
+    let longest = run(&plan).longest_wait();
+    assert!(longest <= plan.section + ms(100), "{longest:?}");
+}
+
+#[test]
+#[ignore = "explores"]
+fn explore() {
+    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
+    if let Some(seed) = number("SEED") {
+        let plan = if number("CASE").is_some() {
+            Plan {
+                clients: 4,
+                latecomers: 2,
+                ..beside(Load::OneWriter, &[Sickness::Slow(ms(200))])
+            }
+        } else {
+            Plan::of_seed(seed)
+        };
+        let world = World::new(sickness::setting_of(seed, &plan), true);
+        let result = sickness::run(&world, &plan).map(|turns| turns.recent());
+        println!("{}\n{result:?}", world.log.borrow().lines().join("\n"));
+        return;
+    }
+    if number("TABLE").is_some() {
+        for sicknesses in [
+            &[][..],
+            &[Sickness::Slow(ms(30))],
+            &[Sickness::Slow(ms(250))],
+            &[Sickness::Hiccups(ms(90))],
+            &[Sickness::OutOfMemory],
+            &[Sickness::Leftover],
+        ] {
+            for tasks in [1, 2] {
+                let mut line = format!("{sicknesses:?} x{tasks}:");
+                for load in Load::ALL {
+                    let plan = Plan {
+                        tasks,
+                        clients: 8 / tasks,
+                        ..beside(load, sicknesses)
+                    };
+                    let world = World::new(sickness::setting_of(0, &plan), false);
+                    match sickness::run(&world, &plan) {
+                        Ok(turns) => {
+                            line += &format!(
+                                " {load:?} {}/{:.1}",
+                                turns.recent(),
+                                turns.longest_wait().as_secs_f64()
+                            )
+                        }
+                        Err(why) => line += &format!(" {load:?} BROKEN[{why}]"),
+                    }
+                }
+                println!("{line}");
+            }
+        }
+        return;
+    }
+    let from = number("FROM").unwrap_or(0);
+    std::thread::scope(|scope| {
+        for half in 0..2 {
+            scope.spawn(move || for seed in (from + half..from + number("SEEDS").unwrap()).step_by(2) {
+            let plan = Plan::of_seed(seed);
+            let world = World::new(sickness::setting_of(seed, &plan), false);
+            let Plan { load, masters, clients, latecomers, tasks, section, pause, layout, far, sicknesses } = &plan;
+            let text = format!("{seed} {load:?} m{masters} c{clients} l{latecomers} t{tasks} s{section:?} p{pause:?} {layout:?} {far:?} {sicknesses:?}");
+            match sickness::run(&world, &plan) {
+                Err(broken) => println!("BAD {text}: {broken}"),
+                Ok(turns) => println!("ok {text}: {} {:?}", turns.recent(), turns.longest_wait()),
+            }
+        });
+        }
+    });
+    let _ = (run, Layout::AllNear);
+}
