@@ -60,9 +60,9 @@ Risks, by their names for --accept-risk:
                  cluster node, whose keys get a hash tag in clients that have the setting
                  `cluster`. Or `status` finds other clients, but none with the command's key
                  prefix.
-  odd-prefix     The key prefix has quotes, white space, a comment or an invisible character,
-                 as an env file can leave them. They are a part of each key, so accept this
-                 risk only if all clients have them.
+  odd-prefix     The key prefix has quotes, white space, a comment, an invisible character or
+                 unexpanded text such as $APP, as an env file can leave them. They are a part
+                 of each key, so accept this risk only if all clients have them.
 
   `status` checks these:
   expiry         DEL is renamed on a master. That master may still record expiries as DEL in its

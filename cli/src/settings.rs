@@ -199,7 +199,7 @@ impl Settings {
     /// of a fleet may have them, and would no longer exclude this one.
     pub fn odd_prefix_warning(&self) -> Option<String> {
         let prefix = self.prefix_in_effect();
-        let stray = stray::find(prefix).or(prefix.contains(' ').then_some("a space"))?;
+        let stray = stray::find_in_prefix(prefix)?;
         let source = match std::env::var(KEY_PREFIX) {
             _ if self.key_prefix.is_some() => "--key-prefix",
             Ok(variable) if variable == prefix => KEY_PREFIX,

@@ -27,16 +27,38 @@ pub fn find(value: &str) -> Option<&'static str> {
     })
 }
 
+/// Like [`find`], but also names what is unusual only in a key prefix.
+pub fn find_in_prefix(prefix: &str) -> Option<&'static str> {
+    let starts_name = |next: char| next.is_ascii_alphabetic() || matches!(next, '_' | '{');
+    let mut after_dollars = prefix.split('$').skip(1);
+    find(prefix).or(if after_dollars.any(|rest| rest.starts_with(starts_name)) {
+        Some("an unexpanded variable")
+    } else if prefix.contains("$(") {
+        Some("an unexpanded command")
+    } else if prefix.contains('`') {
+        Some("backticks")
+    } else if prefix.contains(r"\r") || prefix.contains(r"\n") {
+        Some("a backslash escape")
+    } else {
+        prefix.contains(' ').then_some("a space")
+    })
+}
+
 pub fn has_comment(value: &str) -> bool {
     value.contains(" #") || value.contains("\t#")
 }
 
+/// The list is Unicode's property `Default_Ignorable_Code_Point`, and the annotation characters.
 fn is_invisible(character: char) -> bool {
     character.is_control()
         || (character.is_whitespace() && character != ' ')
         || matches!(
             character,
-            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}'
+            '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}'
+                | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}'
+                | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}'
+                | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1bca0}'..='\u{1bca3}'
+                | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}'
         )
 }
 

@@ -107,7 +107,15 @@ async fn an_odd_key_prefix_is_used_as_it_is_and_shown_in_a_warning() {
         let strict = with_variable(&host, "KEY_PREFIX", prefix, STRICT).await;
         strict.gave(78, &shown).gave(78, ",odd-prefix)");
     }
-    for prefix in ["lock:", "app:{lock}:", "bob's#1:", "锁:"] {
+    for prefix in [
+        "lock:",
+        "app:{lock}:",
+        "bob's#1:",
+        "{app}:",
+        "us$:",
+        r"App\Lock:",
+        "锁:",
+    ] {
         let strict = with_variable(&host, "KEY_PREFIX", prefix, STRICT).await;
         strict.gave(0, "").without("the key prefix");
     }
@@ -131,4 +139,31 @@ async fn each_subcommand_warns_of_an_odd_key_prefix_unless_it_is_accepted() {
     let json = host.run(&format!("{STRICT} --json")).await.json();
     assert_eq!(json["unaccepted"][0]["risk"], "odd-prefix");
     assert_eq!(json["unaccepted"][0]["warning"], json["warnings"][0]);
+}
+
+#[tokio::test]
+async fn a_key_prefix_with_unexpanded_or_invisible_parts_gets_a_warning() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let mut missed = Vec::new();
+    for (prefix, cause) in [
+        ("${APP}:lock:", "an unexpanded variable"),
+        ("$APP:", "an unexpanded variable"),
+        ("$(hostname):", "an unexpanded command"),
+        ("`hostname`:", "backticks"),
+        (r"lock:\r", "a backslash escape"),
+        (r"lock:\n", "a backslash escape"),
+        ("lock:\u{202c}", "an invisible character"),
+        ("lock:\u{fe0f}", "an invisible character"),
+        ("\u{2066}lock:", "an invisible character"),
+        ("lock:\u{e0001}", "an invisible character"),
+    ] {
+        let run = "redquorum run a --min-hold 1h -- true";
+        let ran = with_variable(&host, "KEY_PREFIX", prefix, run).await;
+        assert!(fleet[0].get(format!("{prefix}a")).await.is_some());
+        let shown = format!("the key prefix {prefix:?} has {cause}");
+        if !(ran.err.contains(&shown) && ran.err.is_ascii()) {
+            missed.push(prefix);
+        }
+    }
+    assert!(missed.is_empty(), "{missed:?}");
 }
