@@ -70,6 +70,15 @@ impl Output {
         }
     }
 
+    /// An output that prints notices even with `--json`. It is for a `run` that has got its lock,
+    /// whose stderr also carries whatever the program writes.
+    pub fn with_all_notices(self) -> Self {
+        Self {
+            verbose: true,
+            ..self
+        }
+    }
+
     /// Prints a line on stderr. With `--json`, the text is the value of `field`.
     pub fn message(self, field: &str, text: impl Display) {
         self.message_with_reason(field, text, None);

@@ -191,7 +191,11 @@ impl Run {
         // With --quiet only the host that runs the job warns, because cron mails all output.
         if is_held || !self.quiet {
             self.warn_of_relative_path(output);
-            settings.warn_of_odd_prefix(output);
+            settings.warn_of_odd_prefix(if is_held {
+                output.with_all_notices()
+            } else {
+                output
+            });
             if let Some(warning) = once.and_then(OnceJob::calendar_warning) {
                 accepted.warn(Risk::Calendar, warning, output);
             }
@@ -267,7 +271,7 @@ impl Run {
                 Risk::Eviction if is_held && leaves_key => {
                     accepted.warn(risk, format!("{text}, or the job may run twice"), output);
                 }
-                Risk::KeyPrefix if is_held => accepted.warn(risk, text, output),
+                Risk::KeyPrefix if is_held => accepted.warn(risk, text, output.with_all_notices()),
                 _ if !self.quiet => accepted.warn(risk, text, output),
                 _ => {}
             }

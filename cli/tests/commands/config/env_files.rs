@@ -167,3 +167,18 @@ async fn a_key_prefix_with_unexpanded_or_invisible_parts_gets_a_warning() {
     }
     assert!(missed.is_empty(), "{missed:?}");
 }
+
+#[tokio::test]
+async fn with_json_the_host_that_runs_the_job_warns_of_an_odd_key_prefix() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let run = "redquorum run a -n --min-hold 1h --json -- true";
+    let json = with_variable(&host, "KEY_PREFIX", "lock:\r", run)
+        .await
+        .json();
+    assert!(json["notice"].as_str().unwrap().contains("odd-prefix)"));
+    // A refusal stays the only object.
+    let json = with_variable(&host, "KEY_PREFIX", "lock:\r", run)
+        .await
+        .json();
+    assert!(json["error"].is_string());
+}

@@ -16,6 +16,7 @@ async fn each_subcommand_warns_once_unless_the_risk_is_accepted() {
     for command in [
         "run job -- true",
         "run job --quiet -- true",
+        "run job --json -- true",
         "run job --shared -- true",
         "who job",
         "unlock job --yes",
