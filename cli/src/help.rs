@@ -29,7 +29,8 @@ const RUN: &str = r#"JSON:
   With --json, an error is {"error": …} on stderr. Lines of {"notice": …} may come before it. Most
   notices need --verbose. Without it, `run` prints only what it is waiting for if the wait has no
   limit, that too few masters have recorded a job's success, and how many messages it has dropped.
-  If it gets the lock, it also warns of the risks key-prefix and odd-prefix.
+  If it gets the lock, it also warns of the risks key-prefix and odd-prefix, and says why it ends
+  the processes of a program that has exited with 0.
 
   An error can also have the field `reason`. It tells a script what happened, even if -E or
   --done-exit-code has replaced the exit status:

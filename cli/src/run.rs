@@ -83,7 +83,8 @@ pub struct Run {
     /// Use it for a daemon such as Celery, whose workers lose their tasks if they get the signal
     /// too. The lock is extended for as long as the program takes to stop. Any processes that it
     /// leaves get SIGTERM, and SIGKILL 10s later. They stay, with a warning, only if it exits with 0
-    /// and the command has seen no signal. A lost lock and --time-limit still end the whole job.
+    /// and the command has seen no signal. One that the program ignores doesn't count, except
+    /// SIGTERM and SIGINT. A lost lock and --time-limit still end the whole job.
     ///
     /// A wrapper script must start the daemon with `exec`, or the script gets the signals instead.
     /// If the job has the terminal, Ctrl-C still reaches its whole process group. Under systemd,

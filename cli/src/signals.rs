@@ -3,8 +3,8 @@
 
 use std::io;
 
-use nix::sys::signal::{SigSet, Signal, raise};
-use nix::unistd::Pid;
+use nix::sys::signal::{SigSet, Signal, kill, raise};
+use nix::unistd::{Pid, getpid};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
@@ -39,6 +39,25 @@ impl Signals {
 
     pub async fn next(&mut self) -> Signal {
         self.0.recv().await.expect("sigwait accepts these signals")
+    }
+
+    /// Takes all signals that were sent before this call, including those that the listening thread
+    /// has yet to pass on. Leaves out SIGWINCH.
+    pub async fn take_unread(&mut self) -> Vec<Signal> {
+        let mut unread = Vec::from_iter(std::iter::from_fn(|| self.0.try_recv().ok()));
+        // `sigwait` returns the lowest number first, so SIGWINCH marks the end. It takes two rounds,
+        // because the thread may be just passing on an older SIGWINCH.
+        for _ in 0..2 {
+            kill(getpid(), Signal::SIGWINCH).expect("a process may signal itself");
+            loop {
+                match self.next().await {
+                    Signal::SIGWINCH => break,
+                    signal => unread.push(signal),
+                }
+            }
+        }
+        unread.retain(|signal| *signal != Signal::SIGWINCH);
+        unread
     }
 
     /// Waits for a signal that would have terminated this process. Other signals have their default
@@ -93,28 +112,29 @@ pub fn reset_on_exec(signals: &[Signal]) -> io::Result<()> {
 /// Whether this process ignores the signal, as under `nohup`. Linux delivers a blocked signal to
 /// `sigwait` even then. False without `/proc`.
 pub fn is_ignored(signal: Signal) -> bool {
-    is_in_mask("self", "SigIgn:", signal)
+    read_mask("self", "SigIgn:").contains(signal)
 }
 
-/// Whether another process ignores the signal. False without `/proc`.
-pub fn is_ignored_by(process: Pid, signal: Signal) -> bool {
-    is_in_mask(&process.to_string(), "SigIgn:", signal)
+/// The [`handled`] signals that another process ignores. Empty without `/proc`.
+pub fn ignored_by(process: Pid) -> SigSet {
+    read_mask(&process.to_string(), "SigIgn:")
 }
 
 /// Whether a signal from [`make_pending`] is still pending in this thread. False without `/proc`.
 pub fn is_pending(signal: Signal) -> bool {
-    is_in_mask("thread-self", "SigPnd:", signal)
+    read_mask("thread-self", "SigPnd:").contains(signal)
 }
 
-/// Whether another process has got a signal that it blocks. False without `/proc`.
-pub fn is_pending_in(process: Pid, signal: Signal) -> bool {
-    is_in_mask(&process.to_string(), "ShdPnd:", signal)
+/// The [`handled`] signals that another process has got and blocks. Empty without `/proc`.
+pub fn pending_in(process: Pid) -> SigSet {
+    read_mask(&process.to_string(), "ShdPnd:")
 }
 
-/// Reads one of the signal masks of proc_pid_status(5).
-fn is_in_mask(process: &str, field: &str, signal: Signal) -> bool {
+/// Reads the [`handled`] signals in one of the masks of proc_pid_status(5).
+fn read_mask(process: &str, field: &str) -> SigSet {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix(field));
     let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (signal as u32 - 1)) != 0)
+    let is_set = |signal: &Signal| mask.is_some_and(|mask| mask & (1 << (*signal as u32 - 1)) != 0);
+    handled().iter().filter(is_set).collect()
 }

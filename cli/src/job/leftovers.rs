@@ -1,20 +1,53 @@
 //! Decides whether the processes that a program leaves may go on without the lock.
 
-use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+use nix::sys::signal::Signal::{self, *};
 
 use super::SignalTarget;
 
 pub const WORKERS_WARNING: &str = "warning: the program has exited with 0 and left processes, \
     which go on without the lock; make it stay in the foreground until its workers have ended";
 
-/// The most urgent thing that has happened to a job while its program was running.
+/// The most urgent signal that has counted for a job while its program was running.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Disturbance {
     None,
     /// The program got a signal such as SIGUSR1, which may mean "reload" as well as "end".
-    Signalled,
-    /// The job was asked to end, by a signal or by its time limit.
-    Cancelled,
+    Signalled(Signal),
+    /// The job was asked to end.
+    Cancelled(Signal),
+}
+
+impl Disturbance {
+    /// What a signal to the supervisor means for the job.
+    pub fn of(signal: Signal, ignored_by: IgnoredBy, has_terminal: bool) -> Self {
+        match signal {
+            // These ask the supervisor itself to end the job, unless it ignores them too, like
+            // Ctrl-C after `redquorum run … &` in a script.
+            SIGTERM | SIGINT if !ignored_by.supervisor => Self::Cancelled(signal),
+            _ if ignored_by.program => Self::None,
+            SIGTERM | SIGINT => Self::Cancelled(signal),
+            SIGHUP | SIGQUIT if has_terminal => Self::Cancelled(signal),
+            SIGHUP | SIGQUIT | SIGUSR1 | SIGUSR2 | SIGALRM => Self::Signalled(signal),
+            _ => Self::None,
+        }
+    }
+
+    /// Says why processes are ended although the program has exited with 0.
+    pub fn explanation(self) -> Option<String> {
+        let (Self::Signalled(signal) | Self::Cancelled(signal)) = self else {
+            return None;
+        };
+        Some(format!(
+            "the job got {signal} before the program exited with 0, so the processes that it has \
+             left are ended; if one is a daemon that should stay, start it again"
+        ))
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct IgnoredBy {
+    pub supervisor: bool,
+    pub program: bool,
 }
 
 /// Only a program that ends of its own accord may leave processes, as it does to start a daemon.
@@ -24,12 +57,12 @@ pub fn may_stay(code: Option<i32>, disturbance: Disturbance, target: SignalTarge
         return false;
     };
     match (target, disturbance) {
-        (_, Disturbance::Cancelled) => false,
+        (_, Disturbance::Cancelled(_)) => false,
         (SignalTarget::Group, Disturbance::None) => true,
-        (SignalTarget::Group, Disturbance::Signalled) => code == 0,
+        (SignalTarget::Group, Disturbance::Signalled(_)) => code == 0,
         // The program is itself the daemon, and what it leaves after any trouble are its workers.
         (SignalTarget::Program, Disturbance::None) => code == 0,
-        (SignalTarget::Program, Disturbance::Signalled) => false,
+        (SignalTarget::Program, Disturbance::Signalled(_)) => false,
     }
 }
 

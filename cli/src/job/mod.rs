@@ -14,6 +14,7 @@ mod placeholder;
 mod terminal;
 mod tree;
 pub mod watchdog;
+mod witness;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
@@ -31,16 +32,15 @@ use tokio::time::{Instant, sleep};
 
 pub use self::check::can_start;
 use self::launch::ExecFailurePipe;
-use self::leftovers::Disturbance;
 use self::placeholder::Placeholder;
 use self::terminal::Terminal;
 use self::tree::ProcessTree;
 use self::watchdog::Watchdog;
+use self::witness::Witness;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::signals::{
-    Signals, deliver_pending, is_ignored, is_ignored_by, is_pending, make_pending,
-    take_default_action,
+    Signals, deliver_pending, is_ignored, is_pending, make_pending, take_default_action,
 };
 use crate::stderr;
 
@@ -70,8 +70,7 @@ pub struct Job {
     tree: ProcessTree,
     watchdog: Watchdog,
     terminal: Terminal,
-    /// Kept only on a terminal, and only until the job begins to end.
-    placeholder: Option<Placeholder>,
+    witness: Witness,
     output: Output,
     child_changed: unix::Signal,
     /// How the program ended, or `None` while it is running.
@@ -84,7 +83,6 @@ pub struct Job {
     pending_stop: Option<Signal>,
     /// The terminating signal that was forwarded to the job. SIGTERM takes precedence over SIGINT.
     cancelled_by: Option<Signal>,
-    disturbance: Disturbance,
     /// The program was still running at the time limit.
     is_overdue: bool,
 }
@@ -192,7 +190,7 @@ impl Job {
             exec_failure,
             tree: ProcessTree::new(getpid(), watchdog.pid(), program, group),
             watchdog,
-            placeholder: terminal.exists().then_some(placeholder),
+            witness: Witness::new(placeholder, terminal.exists()),
             terminal,
             output,
             child_changed,
@@ -201,7 +199,6 @@ impl Job {
             stop_requested: false,
             pending_stop: None,
             cancelled_by: None,
-            disturbance: Disturbance::None,
             is_overdue: false,
         })
     }
@@ -276,9 +273,9 @@ impl Job {
             let mut pause = (ttl / 10).min(Duration::from_secs(1));
             if self.status.is_none() && !self.is_overdue {
                 self.handle_stopped_program(lease, ttl).await;
-                pause = pause.min(until_limit);
+                pause = pause.min(until_limit).min(self.witness.interval());
             } else if !is_cleaned_up {
-                is_cleaned_up = self.clean_up(&mut cleanup_ends).await;
+                is_cleaned_up = self.clean_up(&mut cleanup_ends, signals).await;
                 pause = POLL_INTERVAL;
             }
             // A program that can't be killed keeps the lock until it exits.
@@ -296,16 +293,19 @@ impl Job {
 
     /// Ends an overdue job, or the program's [`leftovers`] unless they may stay. Call it until it
     /// returns `true`.
-    async fn clean_up(&mut self, deadline: &mut Option<Instant>) -> bool {
-        let placeholder = self.placeholder.take();
-        if placeholder.is_some_and(|idle| idle.saw_cancellation()) || self.is_overdue {
-            self.disturbance = Disturbance::Cancelled;
+    async fn clean_up(&mut self, deadline: &mut Option<Instant>, signals: &mut Signals) -> bool {
+        if deadline.is_none() && !self.is_overdue {
+            // If a whole service is signalled, the program can exit before our signal is read.
+            for signal in signals.take_unread().await {
+                self.witness.record(signal);
+            }
         }
+        let disturbance = self.witness.finish();
         if self.tree.survivors().is_empty() {
             return true;
         }
         let code = self.status.and_then(WaitStatus::exit_status);
-        if leftovers::may_stay(code, self.disturbance, self.signal_target) {
+        if !self.is_overdue && leftovers::may_stay(code, disturbance, self.signal_target) {
             if self.signal_target == SignalTarget::Program {
                 self.output.notice(leftovers::WORKERS_WARNING);
             }
@@ -314,6 +314,9 @@ impl Job {
         let group_got_sigterm =
             self.cancelled_by == Some(SIGTERM) && self.signal_target == SignalTarget::Group;
         let deadline = deadline.get_or_insert_with(|| {
+            if let Some(text) = disturbance.explanation().filter(|_| code == Some(0)) {
+                self.output.with_all_notices().notice(text);
+            }
             if group_got_sigterm {
                 self.tree.signal_outside_group(SIGTERM);
             } else {
@@ -336,16 +339,20 @@ impl Job {
         true
     }
 
-    /// Notices if the program has started a process group of its own, as `timeout` and `setsid` do.
-    fn update_process_group(&mut self) {
-        if self.status.is_none() && getpgid(Some(self.program)) == Ok(self.program) {
-            self.group = self.program;
+    /// Notices which signals the program ignores, and if it has started a process group of its own,
+    /// as `timeout` and `setsid` do.
+    fn look_at_program(&mut self) {
+        if self.status.is_none() {
+            self.witness.look(self.program);
+            if getpgid(Some(self.program)) == Ok(self.program) {
+                self.group = self.program;
+            }
         }
     }
 
     /// Reaps all exited children, including adopted orphans, and records the program's state.
     fn reap(&mut self) {
-        self.update_process_group();
+        self.look_at_program();
         let options = WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED;
         while let Ok(Some((pid, status))) = wait(options) {
             if pid.as_raw_nonzero().get() == self.program.as_raw() {
@@ -360,7 +367,8 @@ impl Job {
     }
 
     fn forward(&mut self, signal: Signal, lease: &LeaseHandle) {
-        self.update_process_group();
+        self.look_at_program();
+        let counts = self.witness.record(signal);
         let sent = match signal {
             // Another command in the supervisor's pipeline needs the terminal back.
             SIGTTIN | SIGTTOU if self.terminal.transfer(self.group, getpgrp()) => {
@@ -377,23 +385,16 @@ impl Job {
             SIGCONT if self.stopped_by.is_some() && lease.is_valid() => return self.resume(),
             SIGCONT => return,
             SIGTERM | SIGINT => {
-                if self.record(signal, Disturbance::Cancelled) && self.cancelled_by != Some(SIGTERM)
-                {
+                if counts && self.cancelled_by != Some(SIGTERM) {
                     self.cancelled_by = Some(signal);
                 }
                 self.signal_the_target(signal)
             }
-            SIGHUP | SIGQUIT if self.terminal.exists() => {
-                self.record(signal, Disturbance::Cancelled);
-                self.signal_the_target(signal)
-            }
+            SIGHUP | SIGQUIT if self.terminal.exists() => self.signal_the_target(signal),
             SIGWINCH if self.terminal.exists() => killpg(self.group, signal),
             // Signals such as SIGHUP and SIGUSR1 ask the program to reload or to reopen its log.
             // Send them to the program alone, because they would kill its children.
-            _ if self.status.is_none() => {
-                self.record(signal, Disturbance::Signalled);
-                kill(self.program, signal)
-            }
+            _ if self.status.is_none() => kill(self.program, signal),
             _ => return,
         };
         if sent == Err(nix::Error::EPERM) {
@@ -402,17 +403,6 @@ impl Job {
                 self.program
             ));
         }
-    }
-
-    /// Records a forwarded signal, and returns whether it can end the program. An ignored one is
-    /// not meant for the job, like Ctrl-C after `redquorum run … &` in a script.
-    fn record(&mut self, signal: Signal, disturbance: Disturbance) -> bool {
-        let has_no_effect =
-            signal == SIGWINCH || is_ignored(signal) && is_ignored_by(self.program, signal);
-        if !has_no_effect {
-            self.disturbance = self.disturbance.max(disturbance);
-        }
-        !has_no_effect
     }
 
     fn signal_the_target(&self, signal: Signal) -> nix::Result<()> {
@@ -496,7 +486,7 @@ impl Job {
     /// Sends SIGTERM, and SIGKILL after `kill_delay`. Returns the processes that survive both.
     async fn terminate(&mut self, kill_delay: Duration) -> Vec<Pid> {
         self.watchdog.kill_after(kill_delay);
-        self.placeholder = None;
+        self.witness.finish();
         self.tree.signal(SIGTERM);
         self.tree.signal(SIGCONT);
         self.wait_until_gone(kill_delay, None).await;

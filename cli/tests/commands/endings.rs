@@ -158,6 +158,14 @@ async fn check_all_endings(place: Place) {
             if is_left != ending.leaves_worker(place, !option.is_empty()) {
                 flaws.push(format!("{ending:?} {option}: worker left: {is_left}"));
             }
+            let is_explained = host
+                .read("err")
+                .contains("before the program exited with 0");
+            let was_ended = !is_left && ending.code == Some(0);
+            let may_end_by_itself = ending.cause == Cause::ToCommand(Signal::TERM);
+            if is_explained != was_ended && !may_end_by_itself {
+                flaws.push(format!("{ending:?} {option}: explained: {is_explained}"));
+            }
             let is_reported = host.read("err").contains("without the lock");
             if is_reported != (is_left && !option.is_empty()) {
                 flaws.push(format!("{ending:?} {option}: warning: {is_reported}"));
@@ -180,4 +188,130 @@ async fn in_the_foreground_only_a_normal_exit_leaves_a_worker() {
 #[tokio::test]
 async fn beside_a_terminal_only_a_normal_exit_leaves_a_worker() {
     check_all_endings(Place::BesideTerminal).await;
+}
+
+/// Starts a daemon, runs `then` once the file `next` appears, and exits with 0 after `stop`.
+fn write_starter(host: &Host, traps: &str, then: &str) {
+    let script = format!(
+        "{traps}
+        trap 'echo >>resized' WINCH
+        setsid sh -c 'echo $$ >daemon; while [ -e idle ]; do sleep 0.1; done' >/dev/null 2>&1 &
+        until [ ! -e idle -o -e stop ]; do
+            [ -e next ] && rm next && {{ {then}; echo >changed; }}
+            echo >looping; sleep 0.01
+        done
+        exit 0"
+    );
+    host.write("job", script);
+    host.write("start", r#"echo $$ >supervisor; exec "$@" 2>err"#);
+}
+
+/// Returns when `run` has dealt with all earlier signals, and has looked at the program again.
+async fn catch_up(host: &Host) {
+    host.wait_for("looping", "\n").await;
+    host.write("resized", "");
+    kill_process(host.pid("supervisor").await, Signal::WINCH).unwrap();
+    host.wait_for("resized", "\n").await;
+}
+
+async fn daemon_stays(host: &Host) -> bool {
+    let (daemon, supervisor) = (host.pid("daemon").await, host.pid("supervisor").await);
+    host.write("stop", "");
+    eventually("run ends", async || !is_running(supervisor)).await;
+    is_running(daemon)
+}
+
+async fn start_on_terminal(host: &Host, wrapper: &str) -> Terminal {
+    let mut terminal = Terminal::open(host).await;
+    let line = format!("sh start redquorum run a --ttl 1h -- {wrapper} sh job\n");
+    terminal.send(&line, "").await;
+    host.pid("daemon").await;
+    catch_up(host).await;
+    terminal
+}
+
+#[tokio::test]
+async fn a_daemon_stays_after_a_ctrl_c_that_the_program_ignores_or_never_gets() {
+    let mut killed = Vec::new();
+    for (traps, wrapper) in [("trap '' INT", ""), ("", "timeout 1h"), ("", "setsid")] {
+        let (host, _fleet) = Host::with_masters(1).await;
+        write_starter(&host, traps, ":");
+        let mut terminal = start_on_terminal(&host, wrapper).await;
+        terminal.send(CTRL_C, "^C").await;
+        if !daemon_stays(&host).await {
+            killed.push((traps, wrapper));
+        }
+        terminal.expect_status(0).await;
+    }
+    assert_eq!(killed, []);
+}
+
+#[tokio::test]
+async fn a_daemon_stays_after_a_hangup_under_nohup() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    write_starter(&host, "", ":");
+    let terminal = start_on_terminal(&host, "nohup").await;
+    let _shell = terminal.hang_up();
+    // The shell does the same, but at an unknown time.
+    kill_process(host.pid("supervisor").await, Signal::HUP).unwrap();
+    catch_up(&host).await;
+    assert!(daemon_stays(&host).await);
+}
+
+#[tokio::test]
+async fn a_daemon_stays_after_sighup_to_a_single_child_under_nohup() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    write_starter(&host, "", ":");
+    let command = "sh start redquorum run a --ttl 1h --single-child -- nohup sh job";
+    let run = session::start(&host, command);
+    catch_up(&host).await;
+    run.signal(Signal::HUP);
+    catch_up(&host).await;
+    assert!(daemon_stays(&host).await);
+    assert_eq!(run.status().await, Some(0));
+}
+
+#[tokio::test]
+async fn ctrl_c_counts_by_what_the_program_did_with_it_at_the_time() {
+    let ignore_from_now = r#"trap 'trap "" INT; echo >caught' INT"#;
+    for is_typed_again in [false, true] {
+        let (host, _fleet) = Host::with_masters(1).await;
+        write_starter(&host, "trap '' INT", ignore_from_now);
+        let mut terminal = start_on_terminal(&host, "").await;
+        terminal.send(CTRL_C, "^C").await;
+        catch_up(&host).await;
+        host.write("next", "");
+        host.wait_for("changed", "\n").await;
+        catch_up(&host).await;
+        if is_typed_again {
+            terminal.send(CTRL_C, "^C").await;
+            host.wait_for("caught", "\n").await;
+        }
+        assert_eq!(daemon_stays(&host).await, !is_typed_again);
+        assert_eq!(host.read("err").contains("got SIGINT"), is_typed_again);
+    }
+}
+
+/// When a whole service is stopped, the program can exit before `run` has read its own signal.
+/// Which of the two `run` notices first is up to the scheduler, hence the rounds.
+#[tokio::test]
+async fn a_signal_that_is_unread_when_the_program_exits_ends_the_worker() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    host.write("job", format!("trap 'exit 0' TERM; {START_WORKER} wait"));
+    let mut left = 0;
+    for _ in 0..20 {
+        host.write("worker", "");
+        let run = host.start("redquorum run a --ttl 1h -- sh job 2>err");
+        let (worker, program) = (host.pid("worker").await, host.pid("program").await);
+        run.signal(Signal::STOP);
+        let state = format!("/proc/{}/status", run.pid());
+        host.wait_for(&state, "(stopped)").await;
+        run.signal(Signal::TERM);
+        kill_process(program, Signal::TERM).unwrap();
+        eventually("the program exits", async || !is_running(program)).await;
+        run.signal(Signal::CONT);
+        assert_eq!(run.status().await, Some(0));
+        left += usize::from(is_running(worker));
+    }
+    assert_eq!(left, 0);
 }

@@ -34,7 +34,7 @@ pub struct Terminal {
     pty: File,
     unread: String,
     emulator: vt100::Parser,
-    _shell: Running,
+    shell: Running,
 }
 
 impl Terminal {
@@ -45,7 +45,7 @@ impl Terminal {
             pty,
             unread: String::new(),
             emulator: vt100::Parser::default(),
-            _shell: session::start(
+            shell: session::start(
                 host,
                 &format!(
                     "env PS1='{PROMPT}' HISTFILE= bash --norc --noediting -ib <>{device} >&0 2>&0"
@@ -54,6 +54,11 @@ impl Terminal {
         };
         terminal.expect(PROMPT).await;
         terminal
+    }
+
+    /// Closes the user's end, and returns the shell, which dropping would kill.
+    pub fn hang_up(self) -> Running {
+        self.shell
     }
 
     pub async fn send(&mut self, keys: &str, expected: &str) {
