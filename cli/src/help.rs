@@ -29,6 +29,8 @@ const RUN: &str = r#"JSON:
   With --json, an error is {"error": …} on stderr. Lines of {"notice": …} may come before it. Most
   notices need --verbose. Without it, `run` prints only what it is waiting for if the wait has no
   limit, that too few masters have recorded a job's success, and how many messages it has dropped.
+  If it gets the lock, it also warns of the risks key-prefix and odd-prefix, and says why it ends
+  the processes of a program that has exited with 0.
 
   An error can also have the field `reason`. It tells a script what happened, even if -E or
   --done-exit-code has replaced the exit status:
@@ -60,9 +62,9 @@ Risks, by their names for --accept-risk:
                  cluster node, whose keys get a hash tag in clients that have the setting
                  `cluster`. Or `status` finds other clients, but none with the command's key
                  prefix.
-  odd-prefix     The key prefix has quotes, white space, a comment or an invisible character,
-                 as an env file can leave them. They are a part of each key, so accept this
-                 risk only if all clients have them.
+  odd-prefix     The key prefix has quotes, white space, a comment, an invisible character or
+                 unexpanded text such as $APP, as an env file can leave them. They are a part
+                 of each key, so accept this risk only if all clients have them.
 
   `status` checks these:
   expiry         DEL is renamed on a master. That master may still record expiries as DEL in its

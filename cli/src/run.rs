@@ -83,7 +83,8 @@ pub struct Run {
     /// Use it for a daemon such as Celery, whose workers lose their tasks if they get the signal
     /// too. The lock is extended for as long as the program takes to stop. Any processes that it
     /// leaves get SIGTERM, and SIGKILL 10s later. They stay, with a warning, only if it exits with 0
-    /// and the command has seen no signal. A lost lock and --time-limit still end the whole job.
+    /// and the command has seen no signal. One that the program ignores doesn't count, except
+    /// SIGTERM and SIGINT. A lost lock and --time-limit still end the whole job.
     ///
     /// A wrapper script must start the daemon with `exec`, or the script gets the signals instead.
     /// If the job has the terminal, Ctrl-C still reaches its whole process group. Under systemd,
@@ -191,7 +192,11 @@ impl Run {
         // With --quiet only the host that runs the job warns, because cron mails all output.
         if is_held || !self.quiet {
             self.warn_of_relative_path(output);
-            settings.warn_of_odd_prefix(output);
+            settings.warn_of_odd_prefix(if is_held {
+                output.with_all_notices()
+            } else {
+                output
+            });
             if let Some(warning) = once.and_then(OnceJob::calendar_warning) {
                 accepted.warn(Risk::Calendar, warning, output);
             }
@@ -267,7 +272,7 @@ impl Run {
                 Risk::Eviction if is_held && leaves_key => {
                     accepted.warn(risk, format!("{text}, or the job may run twice"), output);
                 }
-                Risk::KeyPrefix if is_held => accepted.warn(risk, text, output),
+                Risk::KeyPrefix if is_held => accepted.warn(risk, text, output.with_all_notices()),
                 _ if !self.quiet => accepted.warn(risk, text, output),
                 _ => {}
             }
