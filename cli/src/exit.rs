@@ -128,16 +128,20 @@ impl Exit {
     }
 }
 
+/// The part of the library's advice for a long TTL that the command has its own words for.
+const LONG_WORK_ADVICE: &str = "`auto_extend` with `max_hold`";
+
 /// Whether the library's message blames a long TTL for a quarantine.
 pub fn blames_ttl(message: &str) -> bool {
-    message.contains("`auto_extend` with `max_hold`")
+    message.contains(LONG_WORK_ADVICE)
 }
 
 /// The library's message. Its advice to use `auto_extend` gets a note on the command's equivalent.
 pub fn describe(error: &LockError) -> String {
     let mut message = error.to_string();
-    if blames_ttl(&message) {
-        message += " (`run` always extends its lock, and --time-limit limits the job)";
+    if let Some(advice) = message.find(LONG_WORK_ADVICE) {
+        let note = " (`run` always extends its lock, and --time-limit limits the job)";
+        message.insert_str(advice + LONG_WORK_ADVICE.len(), note);
     }
     message
 }

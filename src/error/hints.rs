@@ -1,7 +1,8 @@
 //! The parts of error messages that depend on the masters' replies.
 //!
 //! No hint may advise what could break mutual exclusion. So none suggests a key prefix or a longer
-//! TTL, which are safe only if all clients change together.
+//! TTL, which are safe only if all clients change together. The one exception is `max_pause`, which
+//! a port needs; its hint states the risk.
 
 use std::time::Duration;
 
@@ -163,7 +164,8 @@ fn describe_setting(setting: LongTtl) -> String {
 fn remedy(setting: LongTtl) -> &'static str {
     match setting {
         LongTtl::Asked(_) | LongTtl::Configured(_) => {
-            "for long work, let all clients use the default TTL and `auto_extend` with `max_hold`"
+            "for long work, let all clients use the default TTL and `auto_extend` with `max_hold`; \
+             a port that keeps its TTL needs a short `max_pause` instead, which risks a second holder"
         }
         LongTtl::Max(_) => {
             "remove it once all clients use the default TTL and `auto_extend` with `max_hold`"

@@ -28,6 +28,19 @@ fn assert_names(setting: &str, error: impl Display) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_error_for_a_ported_ttl_names_max_pause_and_its_risk() {
+    let masters = masters::<1>();
+    start(&masters, Duration::ZERO).await;
+    let request = redlock(&masters).lock(KEY).ttl(10 * MINUTE).fail_if_busy();
+    let error = request.await.unwrap_err();
+    assert_contains!(error, "a TTL of 10 min", "`max_pause`", "second holder");
+
+    let limited = builder(&masters).max_pause(ms(3_000)).build().unwrap();
+    let request = limited.lock(KEY).ttl(10 * MINUTE).fail_if_busy();
+    drop(request.await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_ttl_is_named_wherever_it_was_set() {
     for masters in [&masters::<1>()[..], &masters::<2>(), &masters::<5>()] {
         start(masters, 25 * MINUTE).await;
