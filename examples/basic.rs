@@ -1,4 +1,4 @@
-//! The program of the README: works under a lock, unless somebody else holds it.
+//! The program of the README: waits for a lock, and works under it.
 //!
 //!     redis-server --bind 127.0.0.1 --save '' &
 //!     cargo run --example basic
@@ -12,22 +12,9 @@ async fn main() -> anyhow::Result<()> {
     let builder = redquorum::Redlock::builder().masters([masters]);
     let redlock = builder.connect().await?;
 
-    // Without `auto_extend`, the lock would expire after 10 s.
-    let request = redlock.lock("stock:42").auto_extend();
-    // Without `fail_if_busy`, the request would wait for the holder.
-    let guard = match request.fail_if_busy().await {
-        Ok(guard) => guard,
-        Err(error) if error.is_busy() => {
-            println!("skipping the work: {error}");
-            return Ok(());
-        }
-        Err(error) => return Err(error.into()),
-    };
-
-    println!("the stock is updated"); // your work, for up to an hour
-
-    if let Err(error) = guard.release().await {
-        eprintln!("{error}"); // the lock was lost, or the server did not answer
-    }
-    Ok(())
+    let updating = redlock.lock("stock:42").run(async |_lease| {
+        println!("the stock is updated"); // your work, for up to an hour
+        anyhow::Ok(())
+    });
+    updating.await
 }

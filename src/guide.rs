@@ -73,6 +73,14 @@ pub mod protocol {}
 
 /// The samples of the guides, which the tests run.
 ///
+/// # `behind_trait.rs`
+///
+/// A guard behind a trait, with the TTL and the wait as parameters:
+///
+/// ```ignore
+#[doc = include_str!("../docs/samples/ports/behind_trait.rs")]
+/// ```
+///
 /// # `by_name.rs`
 ///
 /// Acquire, renew and release by name:
@@ -183,14 +191,6 @@ pub mod protocol {}
 ///
 /// ```ignore
 #[doc = include_str!("../docs/samples/tls.rs")]
-/// ```
-///
-/// # `unstoppable.rs`
-///
-/// Work that can't be stopped, under a lock with a long TTL:
-///
-/// ```
-#[doc = include_str!("../docs/samples/ports/unstoppable.rs")]
 /// ```
 ///
 /// # `worker.service`

@@ -1,6 +1,9 @@
 //! Distributed locks on Redis or Valkey, by the Redlock algorithm. A lock is held on a majority of
 //! independent servers, the *masters*. One server, Sentinel and Cluster work too.
 //!
+//! In a new program, use [`run`](Request::run). It waits for the lock, keeps it extended, and stops
+//! your work if the lock is lost.
+//!
 //! ```no_run
 //! #[tokio::main]
 //! async fn main() -> anyhow::Result<()> {
@@ -9,29 +12,29 @@
 //!     let builder = redquorum::Redlock::builder().masters([masters]);
 //!     let redlock = builder.connect().await?;
 //!
-//!     // Without `auto_extend`, the lock would expire after 10 s.
-//!     let request = redlock.lock("stock:42").auto_extend();
-//!     // Without `fail_if_busy`, the request would wait for the holder.
-//!     let guard = match request.fail_if_busy().await {
-//!         Ok(guard) => guard,
-//!         Err(error) if error.is_busy() => {
-//!             println!("skipping the work: {error}");
-//!             return Ok(());
-//!         }
-//!         Err(error) => return Err(error.into()),
-//!     };
-//!
-//!     println!("the stock is updated"); // your work, for up to an hour
-//!
-//!     if let Err(error) = guard.release().await {
-//!         eprintln!("{error}"); // the lock was lost, or the server did not answer
-//!     }
-//!     Ok(())
+//!     let updating = redlock.lock("stock:42").run(async |_lease| {
+//!         println!("the stock is updated"); // your work, for up to an hour
+//!         anyhow::Ok(())
+//!     });
+//!     updating.await
 //! }
 //! ```
 //!
-//! Keep the guard in a variable, because dropping it releases the lock. A server that has just
-//! started may have forgotten locks, so `connect` waits about 11 s for those to expire.
+//! A server that has just started may have forgotten locks, so `connect` waits about 11 s for those
+//! to expire.
+//!
+//! To [replace `SET NX` or rslock](guide::migrating), keep your keys and TTLs, and
+//! [limit that pause](Builder::max_pause). Keep the guard in a variable, because dropping it
+//! releases the lock.
+//!
+//! ```
+//! # use {redquorum::Redlock, std::time::Duration};
+//! # async fn port(url: &str, key: &str, old_ttl: Duration) -> anyhow::Result<()> {
+//! let redlock = Redlock::builder().masters([url]).max_pause(Duration::from_secs(3)).connect().await?;
+//! let guard = redlock.lock(key).ttl(old_ttl).fail_if_busy().await?;
+//! # Ok(())
+//! # }
+//! ```
 //!
 //! # API
 //!

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use crate::masters::Masters;
 use crate::program::{Log, Program, example};
 use crate::support::server::Server;
+use crate::support::wait::{LONG_TTL, eventually};
 
 #[tokio::test]
 async fn basic_with_a_comma_in_the_password() {
@@ -21,24 +22,26 @@ async fn basic_with_a_comma_in_the_password() {
         log.count("in a test, and only there, add ?restart_quarantine=false"),
         3
     );
+    assert_eq!(log.count("with `redis_clients`"), 3);
 }
 
 #[tokio::test]
-async fn the_run_after_a_crash_says_why_it_skips_the_work() {
+async fn it_waits_for_the_holder() {
     let server = Server::start().await;
-    let crashed = server.builder().connect().await.unwrap();
-    let _left_behind = crashed
-        .lock("stock:42")
-        .ttl(Duration::from_secs(3600))
-        .await
-        .unwrap();
+    let holder = server.builder().connect().await.unwrap();
+    let guard = holder.lock("stock:42").ttl(LONG_TTL).await.unwrap();
     let url = format!("{}?restart_quarantine=false", server.url());
     let log = Log::new();
     let mut basic = Program::start(example("basic").env("REDQUORUM_MASTERS", url), &log);
-    assert!(basic.exit().await.success());
-    let reason = r#"skipping the work: "stock:42" is held by someone else, and its key expires in"#;
-    assert_eq!(log.count(reason), 1);
+    eventually("it has joined the queue", async || {
+        let keys = server.keys().await;
+        keys.iter().any(|key| key.ends_with(b":queue"))
+    })
+    .await;
     assert_eq!(log.count("the stock is updated"), 0);
+    guard.release().await.unwrap();
+    assert!(basic.exit().await.success());
+    assert_eq!(log.count("the stock is updated"), 1);
 }
 
 /// The example's `main`, with other work.
@@ -46,24 +49,11 @@ async fn program(masters: String, work: impl Future<Output = ()>) -> anyhow::Res
     let builder = redquorum::Redlock::builder().masters([masters]);
     let redlock = builder.connect().await?;
 
-    // Without `auto_extend`, the lock would expire after 10 s.
-    let request = redlock.lock("stock:42").auto_extend();
-    // Without `fail_if_busy`, the request would wait for the holder.
-    let guard = match request.fail_if_busy().await {
-        Ok(guard) => guard,
-        Err(error) if error.is_busy() => {
-            println!("skipping the work: {error}");
-            return Ok(());
-        }
-        Err(error) => return Err(error.into()),
-    };
-
-    work.await;
-
-    if let Err(error) = guard.release().await {
-        eprintln!("{error}"); // the lock was lost, or the server did not answer
-    }
-    Ok(())
+    let updating = redlock.lock("stock:42").run(async |_lease| {
+        work.await;
+        anyhow::Ok(())
+    });
+    updating.await
 }
 
 #[test]
@@ -87,8 +77,6 @@ async fn the_lock_is_kept_through_30_s_of_work() {
             let refusal = rival.lock("stock:42").fail_if_busy().await.unwrap_err();
             assert!(refusal.is_busy(), "{refusal}");
         }
-        let second = program(server.url(), async { panic!("a second holder") });
-        second.await.unwrap();
         has_worked = true;
     };
     program(server.url(), work).await.unwrap();

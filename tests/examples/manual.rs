@@ -7,6 +7,7 @@ const INTERRUPTED: &str = include_str!("../../examples/interrupted.rs");
 const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
+const README: &str = include_str!("../../README.md");
 const TEXTBOOK: &str = include_str!("../../examples/textbook.rs");
 
 /// The samples of the page that rustdoc does not run are whole items of these examples, in this
@@ -26,7 +27,8 @@ fn assert_shows(page: &str, examples: &[&str]) {
 
 #[test]
 fn it_shows_the_code_of_the_examples() {
-    assert_shows(include_str!("../../README.md"), &[BASIC]);
+    let (first_program, _port) = README.split_once("```rust,ignore").unwrap();
+    assert_shows(first_program, &[BASIC]);
     assert_shows(include_str!("../../docs/guide.md"), &[INTERRUPTED]);
     assert_shows(include_str!("../../docs/jobs.md"), &[CHECKOUT, JOB, LEADER]);
 }
@@ -41,6 +43,18 @@ fn the_front_page_shows_the_program_of_the_readme() {
         &page.join("\n").replace("```no_run", "```rust,no_run"),
         &[BASIC],
     );
+}
+
+/// The front page's copy is a doctest.
+#[test]
+fn the_readme_shows_the_port_of_the_front_page() {
+    let (_, rest) = README.split_once("```rust,ignore\n").unwrap();
+    let (port, _) = rest.split_once("```").unwrap();
+    let front_page = include_str!("../../src/lib.rs").replace("//! ", "");
+    assert_contains!(front_page, port);
+    let pause = ".max_pause(Duration::from_secs(3))";
+    assert_contains!(port, pause);
+    assert_contains!(include_str!("../../docs/samples/ports/guard.rs"), pause);
 }
 
 #[test]
@@ -91,7 +105,7 @@ fn no_example_splits_its_list_of_masters() {
 #[test]
 fn containers_are_started_with_either_generation_of_compose() {
     for text in [
-        include_str!("../../README.md"),
+        README,
         include_str!("../../docker-compose.yml"),
         include_str!("../../docker-compose.cluster.yml"),
         include_str!("../../docker-compose.sentinel.yml"),
@@ -108,7 +122,7 @@ fn each_introduction_of_guards_warns_against_dropping_one_at_once() {
     for text in [
         include_str!("../../docs/guide.md"),
         include_str!("../../docs/migrating.md"),
-        include_str!("../../README.md"),
+        README,
         include_str!("../../src/lib.rs"),
         include_str!("../../src/api/acquire.rs"),
         include_str!("../../src/api/guard.rs"),

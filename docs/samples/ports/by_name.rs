@@ -36,7 +36,7 @@ pub struct NamedLocks {
 }
 
 impl NamedLocks {
-    /// Pass the builder of `unstoppable.rs`, with the longest of your TTLs.
+    /// Pass the recipe's builder, which sets `max_pause`.
     pub async fn connect(builder: Builder) -> Result<Self> {
         let redlock = builder.connect().await?;
         let slots = Mutex::default();

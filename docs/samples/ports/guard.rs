@@ -1,17 +1,20 @@
-use redquorum::Redlock;
+use redquorum::{Builder, Redlock};
 use std::future::Future;
 use std::time::Duration;
 
-const OLD_TTL: Duration = Duration::from_secs(60);
+/// Call `builder().masters([url]).connect().await?` once, and give each task a clone of the result.
+pub fn builder() -> Builder {
+    Redlock::builder().max_pause(Duration::from_secs(3))
+}
 
 /// Does the work and returns true, or returns false if somebody else holds the lock.
 pub async fn run_or_skip(
     redlock: &Redlock,
     key: &str,
+    ttl: Duration,
     work: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<bool> {
-    let request = redlock.lock(key).auto_extend().max_hold(OLD_TTL);
-    let guard = match request.fail_if_busy().await {
+    let guard = match redlock.lock(key).ttl(ttl).fail_if_busy().await {
         Ok(guard) => guard,
         Err(error) if error.is_busy() => return Ok(false),
         Err(error) => return Err(error.into()),

@@ -1,7 +1,12 @@
 use redquorum::{Guard, LockError, Redlock};
 use std::time::Duration;
 
-pub async fn acquire_lease(redlock: &Redlock, key: &str) -> Result<Guard, LockError> {
-    let request = redlock.lock(key).auto_extend().max_hold(Duration::MAX);
-    request.fail_if_busy().await
+/// The library renews the lock until the guard is dropped.
+pub async fn acquire_lease(
+    redlock: &Redlock,
+    key: &str,
+    ttl: Duration,
+) -> Result<Guard, LockError> {
+    let request = redlock.lock(key).ttl(ttl).auto_extend();
+    request.max_hold(Duration::MAX).fail_if_busy().await
 }

@@ -10,13 +10,26 @@ impl Builder {
     /// no prefix, as in other Redlock libraries, so that a fleet can mix libraries. Set a prefix,
     /// such as `lock:`, if the servers hold other data.
     ///
-    /// Clients with different prefixes don't exclude each other, so read
-    /// [Porting](crate::guide::migrating) before you add a prefix. The prefix appears in the
-    /// names of connections and in the metrics, so that you can [notice clients that
+    /// Clients with different prefixes don't exclude each other, so a
+    /// [port](crate::guide::migrating) sets none. The prefix appears in the names of connections
+    /// and in the metrics, so that you can [notice clients that
     /// disagree](crate::guide::settings#settings-that-must-agree).
     ///
     /// On a sharded database behind one address, the commands of several locks are combined into
     /// one script only if the prefix has a hash tag.
+    ///
+    /// # Adding a prefix later
+    ///
+    /// If all clients use this library, you can add a prefix to plain locks (mutexes) without
+    /// stopping your service. That takes two rollouts. Finish the first in all clients before you
+    /// start the second.
+    ///
+    /// 1. Set no prefix yet, and make each request lock the old and future keys together:
+    ///    `lock_all(["stock:42", "lock:stock:42"])`.
+    /// 2. Set `key_prefix("lock:")`, and return to `lock("stock:42")`.
+    ///
+    /// If you use read locks, semaphores, fencing or `once`, stop all clients to change the prefix.
+    /// Finished jobs can then run again, because their markers stay under the old keys.
     ///
     /// # Collisions with other data
     ///
@@ -80,10 +93,12 @@ impl Builder {
     /// should be several times the longest pause that you expect of the process, the network or a
     /// master.
     ///
-    /// **For "my work may take this long", use [`auto_extend`](crate::Request::auto_extend) with
-    /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks
-    /// others for an hour, and so does a server that has just started. Keep a long TTL only for
-    /// locks that must [outlast a long outage](crate::guide::migrating#longer-outages).
+    /// **For "my work may take this long", a new program uses
+    /// [`auto_extend`](crate::Request::auto_extend) with [`max_hold`](Self::max_hold) instead.**
+    /// With a TTL of an hour, a crashed holder blocks others for an hour, and so does a server that
+    /// has just started. A long TTL is right for a [port](crate::guide::migrating) of a lock that
+    /// has one, and for a lock that must outlast a long outage. [`max_pause`](Self::max_pause) then
+    /// limits the wait after a start, at the risk of a second holder.
     ///
     /// Once a TTL is set, [`survive_failover`](Self::survive_failover) is off by default.
     ///
@@ -156,7 +171,8 @@ impl Builder {
     ///
     /// A test can turn the quarantine off without a switch in the code under test, by passing
     /// `redis://127.0.0.1:49153?restart_quarantine=false`. That logs a warning. The redis crate
-    /// ignores the parameter, so your own client can share the URL.
+    /// ignores the parameter, so your own client can share the URL. But redis-py and go-redis
+    /// refuse such a URL, and [`redis_clients`](Self::redis_clients) can't see the parameter.
     ///
     /// The URLs of all masters and cluster nodes must agree, or the configuration is refused. Behind
     /// Sentinel, the parameter belongs in the master's URL. An explicit `true` wins, here or in the

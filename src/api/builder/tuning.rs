@@ -77,8 +77,8 @@ impl Builder {
     /// holder's lock gets a second holder. Use [`sentinel`](Self::sentinel) instead.
     ///
     /// Use `max_pause` only for locks that merely avoid duplicate work, for locks whose writes are
-    /// [fenced](crate::Request::fenced), or to [keep the long TTL of a plain
-    /// `SET NX`](crate::guide::migrating#keep-the-old-ttl), which has no pause at all.
+    /// [fenced](crate::Request::fenced), or to [port a plain `SET NX`](crate::guide::migrating),
+    /// which has no pause at all.
     /// Allow a few seconds: a holder needs up to 0.5 s to reconnect, 1 to 2 s to notice a failover,
     /// and over 5 s if its connection died without a reset.
     ///

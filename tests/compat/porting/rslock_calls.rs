@@ -1,4 +1,4 @@
-//! The ports of rslock's `lock` and `acquire` in `docs/migrating.md`, with default settings.
+//! The ports of rslock's `lock` and `acquire` in `docs/migrating.md`, with the recipe's builder.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use redquorum::{Guard, LockError, Redlock, Wait};
 use rslock::LockManager;
 use tokio::time::sleep;
 
+use crate::ports::guard;
 use crate::support::server::Server;
 use crate::support::wait::finished;
 
@@ -20,7 +21,7 @@ macro_rules! port {
             let call: String = stringify!($call).split_whitespace().collect();
             assert!(page.contains(&format!("| `{call}`")), "{call}");
             finished(assert_outlasts_faults(async |redlock, key| {
-                let $request = redlock.lock(key).auto_extend().max_hold(OLD_TTL);
+                let $request = redlock.lock(key).ttl(OLD_TTL);
                 $call
             }))
             .await;
@@ -37,7 +38,7 @@ port!(acquire_outlasts_faults,
 /// survives both faults, and still keeps rslock out.
 async fn assert_outlasts_faults(port: impl AsyncFn(&Redlock, &str) -> Result<Guard, LockError>) {
     let mut server = Server::start().await;
-    let redlock = Redlock::builder()
+    let redlock = guard::builder()
         .masters([server.url()])
         .connect()
         .await

@@ -1,4 +1,4 @@
-//! A service with deadpool-redis and `SET NX`, before and after its port by `docs/migrating.md`.
+//! A service with deadpool-redis and `SET NX`, before and after its port to `stoppable.rs`.
 
 mod service;
 mod timed;

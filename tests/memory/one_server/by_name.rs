@@ -6,13 +6,13 @@ use redquorum::MemoryMaster;
 use tokio::time::{sleep, timeout};
 
 use super::ports::by_name::{Locks, NamedLocks};
-use super::ports::unstoppable;
+use super::ports::guard;
 use crate::helpers::*;
 
 const TTL: Duration = Duration::from_secs(90);
 
 async fn two_processes(masters: &[MemoryMaster]) -> [NamedLocks; 2] {
-    let connect = || NamedLocks::connect(unstoppable::builder().memory_masters(masters));
+    let connect = || NamedLocks::connect(guard::builder().memory_masters(masters));
     [connect().await.unwrap(), connect().await.unwrap()]
 }
 

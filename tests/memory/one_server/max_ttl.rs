@@ -1,4 +1,4 @@
-//! Removing `max_ttl` after a port, as `docs/migrating.md` describes it.
+//! Removing `max_ttl` client by client, once no lock has a long TTL.
 
 use super::stoppable::{OLD_TTL, TTL, time_to_run};
 use crate::helpers::*;

@@ -1,6 +1,7 @@
 //! The manual's recipes for porting a lock on one server. The tests here cover leases, short
 //! TTLs and drains.
 
+mod behind_trait;
 mod by_name;
 mod guard;
 mod max_ttl;
@@ -9,7 +10,6 @@ mod old_keys;
 #[allow(unreachable_pub)]
 mod ports;
 mod stoppable;
-mod unstoppable;
 mod web_handlers;
 
 use std::future::pending;
@@ -17,10 +17,10 @@ use std::future::pending;
 use redquorum::{MemoryMaster, Wait};
 use tokio::time::{Instant, sleep};
 
+use self::guard::{connect, time_to_grant};
 use self::ports::lease::acquire_lease;
 use self::ports::stoppable::run_or_skip;
 use self::stoppable::{OLD_TTL, TTL, attempt};
-use self::unstoppable::{connect, time_to_grant};
 use self::web_handlers::spawn_or_skip;
 use crate::helpers::*;
 use crate::support::kind::DAY;
@@ -32,11 +32,11 @@ async fn a_drain_that_is_too_short_fails_and_stops_only_stoppable_work() {
         sleep(3 * TTL).await;
         Ok(())
     };
-    let long_lived = ports::unstoppable::builder()
+    let long_lived = ports::guard::builder()
         .memory_masters(&masters)
         .build()
         .unwrap();
-    let guarded = ports::unstoppable::run_or_skip(&long_lived, "guarded", work());
+    let guarded = ports::guard::run_or_skip(&long_lived, "guarded", OLD_TTL, work());
     let held = run_or_skip(&redlock, "held", work());
     let spawned = spawn_or_skip(&redlock, "spawned", work());
     let draining = async {
@@ -59,11 +59,9 @@ async fn a_drain_that_is_too_short_fails_and_stops_only_stoppable_work() {
 async fn a_lease_is_kept_for_a_day_through_stalls_of_over_half_its_ttl_and_restarts() {
     for ttl in [ms(30_000), OLD_TTL] {
         let masters = masters::<1>();
-        let builder = ports::unstoppable::builder()
-            .memory_masters(&masters)
-            .ttl(ttl);
+        let builder = ports::guard::builder().memory_masters(&masters);
         let rival = builder.clone().connect().await.unwrap();
-        let lease = acquire_lease(&builder.connect().await.unwrap(), KEY)
+        let lease = acquire_lease(&builder.connect().await.unwrap(), KEY, ttl)
             .await
             .unwrap();
         let began = Instant::now();
@@ -73,7 +71,7 @@ async fn a_lease_is_kept_for_a_day_through_stalls_of_over_half_its_ttl_and_resta
             masters[0].restart();
             sleep(ms(1_234_567)).await;
             assert_eq!(lease.loss(), None, "after {:?}", began.elapsed());
-            assert!(acquire_lease(&rival, KEY).await.unwrap_err().is_busy());
+            assert!(acquire_lease(&rival, KEY, ttl).await.unwrap_err().is_busy());
             if began.elapsed() > DAY {
                 break;
             }

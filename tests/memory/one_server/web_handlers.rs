@@ -1,4 +1,4 @@
-//! The recipe of `docs/migrating.md` for a web handler, which spawns its work.
+//! The sample `stoppable.rs` in a web handler, which spawns its work.
 
 use redquorum::Redlock;
 use tokio::sync::oneshot;
@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 use super::stoppable::{OLD_TTL, TTL};
 use crate::helpers::*;
 
-/// `run_or_skip` with the change that the page advises for a web handler.
+/// `run_or_skip` with the change that the tutorial advises for a web handler.
 pub(super) async fn spawn_or_skip(
     redlock: &Redlock,
     key: &str,

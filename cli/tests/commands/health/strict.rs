@@ -15,11 +15,10 @@ use crate::support::wait::eventually;
 
 const STRICT: &str = "redquorum status --strict";
 
-/// The check that the porting page gives for a long TTL (0), or for default settings (1).
-fn line_of_the_manual(pattern: usize) -> &'static str {
+/// The check that the porting page gives.
+fn line_of_the_manual() -> &'static str {
     let page = include_str!("../../../../docs/migrating.md");
-    let mut checks = page.lines().filter(|line| line.starts_with(STRICT));
-    checks.nth(pattern).unwrap()
+    page.lines().find(|line| line.starts_with(STRICT)).unwrap()
 }
 
 /// A service on its one server, and a host that knows only that server's URL. Returns when the
@@ -39,8 +38,18 @@ async fn one_server(service: Builder, flags: &str) -> (Host, Fleet, Redlock) {
 #[tokio::test]
 async fn one_server_with_default_settings_passes() {
     let (host, _fleet, _service) = one_server(Redlock::builder().owner("web-1"), "").await;
-    let ran = host.run(line_of_the_manual(1)).await;
+    let ran = host.run(STRICT).await;
     ran.gave(0, "web-1").without("warning");
+}
+
+#[tokio::test]
+async fn a_port_passes_the_check_of_the_porting_page() {
+    let service = Redlock::builder().max_pause(Duration::from_secs(3));
+    let (host, _fleet, service) = one_server(service.owner("web-1"), "--max-pause 3s").await;
+    let request = service.lock("job").ttl(Duration::from_secs(15 * 60));
+    let _guard = request.await.unwrap();
+    let ran = host.run(line_of_the_manual()).await;
+    ran.gave(0, "web-1").without("disagree");
 }
 
 #[tokio::test]
@@ -58,7 +67,6 @@ async fn one_server_with_a_long_ttl_passes_by_following_the_messages() {
         .without("disagree");
     for command in [
         format!("{STRICT} {flags} --accept-risk max-pause"),
-        line_of_the_manual(0).to_owned(),
         format!(
             "REDQUORUM_MAX_TTL=15m REDQUORUM_MAX_PAUSE=10s REDQUORUM_ACCEPT_RISK=max-pause {STRICT}"
         ),

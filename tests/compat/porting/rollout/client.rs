@@ -12,7 +12,7 @@ use crate::support::inspect;
 use crate::support::masters::unique;
 
 /// The TTL of the old versions.
-const OLD_TTL: Duration = Duration::from_secs(15);
+pub const OLD_TTL: Duration = Duration::from_secs(15);
 
 const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";

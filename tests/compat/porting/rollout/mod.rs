@@ -17,12 +17,13 @@ use crate::support::server::Server;
 #[test]
 fn the_page_shows_the_code_that_runs_here() {
     let page = include_str!("../../../../docs/migrating.md");
-    let call = r#"redlock.lock("stock:42").hold("#;
+    let call = "request.hold(";
     assert!(page.contains(call) && include_str!("page.rs").contains(call));
 
+    let rustdoc = include_str!("../../../../src/api/builder/locks.rs");
     let both_keys = r#"lock_all(["stock:42", "lock:stock:42"])"#;
     for call in [both_keys, r#"key_prefix("lock:")"#] {
-        assert!(page.contains(call) && include_str!("client.rs").contains(call));
+        assert!(rustdoc.contains(call) && include_str!("client.rs").contains(call));
     }
 }
 
@@ -34,7 +35,7 @@ async fn the_old_ttl_does_not_lengthen_the_quarantine_of_the_port() {
     let Some(Fault::Quarantined { remaining }) = states.masters()[0].fault else {
         panic!("{states}");
     };
-    assert!(remaining <= Duration::from_secs(10), "{states}");
+    assert!(remaining <= Duration::from_secs(3), "{states}");
 }
 
 #[tokio::test]

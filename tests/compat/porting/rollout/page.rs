@@ -2,10 +2,14 @@
 
 use redquorum::{Builder, HoldError, Redlock};
 
+use super::client::OLD_TTL;
+use crate::ports::guard;
+
 pub fn configure(masters: &[String]) -> Builder {
-    Redlock::builder().masters(masters)
+    guard::builder().masters(masters)
 }
 
 pub async fn sell(redlock: &Redlock, work: impl Future<Output = ()>) -> Result<(), HoldError> {
-    redlock.lock("stock:42").hold(|_lease| work).await
+    let request = redlock.lock("stock:42").ttl(OLD_TTL);
+    request.hold(|_lease| work).await
 }

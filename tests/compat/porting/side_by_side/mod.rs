@@ -1,103 +1,150 @@
 //! Runs a hand-written `SET NX EX` lock, rslock and each port of `docs/migrating.md` through the
-//! same situations on real servers, and compares the outcomes with `outcomes.txt`. That page and
-//! the README show some of its rows.
+//! same situations on real servers, and compares the outcomes with `outcomes.txt`. The README shows
+//! some of its rows. Each situation with a fault has a lock for each of three TTLs, which the callers
+//! pass.
 //!
 //! The exact times, and leases that last for a day, are checked on virtual time: in
 //! `tests/simulation/scenarios/one_server.rs` and `tests/memory/one_server/`.
 
 mod client;
-#[path = "../../../../docs/samples/ports/mod.rs"]
-#[expect(dead_code, reason = "`renew` and `settled` are tested on virtual time")]
-mod ports;
 mod situations;
 
 use futures::FutureExt;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 
 use self::client::Lock;
 use self::situations::*;
 
+const OUTCOMES: &str = include_str!("outcomes.txt");
+
 const HEAD: &str = "\
-| situation | `SET NX EX 900` | rslock | the recipe | with `hold` | with the old TTL |
-|---|---|---|---|---|---|
+| situation | `SET NX` | rslock 0.10 | the port | `run` |
+|---|---|---|---|---|
 ";
 
 /// The table's column for one lock, with the name of each row. The situations mostly wait, so they
 /// run at the same time.
 async fn column(lock: Lock) -> Vec<(&'static str, String)> {
-    let (start, short_stall, long_stall, empty, kept, cut_off, crash_or_hang, scriptless, mixed) = tokio::join!(
+    let stalls = [(12, false), (60, false), (12, true)];
+    let restarts = [(false, false), (true, false), (false, true), (true, true)];
+    let (start, stalls, restarts, cut_off, silent, failover, [crash, hang], scriptless, mixed) = tokio::join!(
         three_start_with_their_server(lock).boxed_local(),
-        stall(lock, 12).boxed_local(),
-        stall(lock, 60).boxed_local(),
-        restart(lock, false).boxed_local(),
-        restart(lock, true).boxed_local(),
+        join_all(stalls.map(|(seconds, has_replica)| stall(lock, seconds, has_replica))),
+        join_all(restarts.map(|(keeps_data, has_replica)| restart(lock, keeps_data, has_replica))),
         restart_while_cut_off(lock).boxed_local(),
+        join_all([false, true].map(|keeps_data| restart_in_silence(lock, keeps_data))),
+        failover(lock).boxed_local(),
         crash_or_hang(lock).boxed_local(),
         without_scripts(lock).boxed_local(),
         beside_old_clients(lock).boxed_local(),
     );
-    let [held_in_stall, request_in_short_stall] = short_stall;
-    let [held_in_long_stall, request_in_long_stall] = long_stall;
-    assert_eq!(held_in_stall, held_in_long_stall, "{lock:?}");
-    let [held_in_restart, request_after_restart] = empty;
-    let [held_with_data, request_with_data] = kept;
-    let [crash, hang] = crash_or_hang;
-    vec![
+    let [short_stall, long_stall, stall_with_replica] = &stalls[..] else {
+        unreachable!()
+    };
+    let [empty, snapshot, empty_with_replica, snapshot_with_replica] = &restarts[..] else {
+        unreachable!()
+    };
+    assert_eq!(short_stall[0], long_stall[0], "{lock:?}");
+    let rows = [
         (
-            "three processes ask for one lock as the server starts",
-            start,
+            "three processes ask for one lock as the server starts, and one gets it",
+            &start,
         ),
         (
             "the server hangs for 12 or 60 s while you hold a lock",
-            held_in_stall,
+            &short_stall[0],
         ),
         (
             "you ask for a free lock while the server hangs for 12 s",
-            request_in_short_stall,
+            &short_stall[1],
         ),
         (
             "you ask for a free lock while the server hangs for 60 s",
-            request_in_long_stall,
+            &long_stall[1],
         ),
         (
             "the server restarts from a snapshot while you hold a lock",
-            held_with_data,
+            &snapshot[0],
         ),
         (
             "you ask for a free lock just after a restart from a snapshot",
-            request_with_data,
+            &snapshot[1],
         ),
         (
-            "the server restarts empty while you hold a lock",
-            held_in_restart,
+            "you wait up to 5 s for a free lock after a restart from a snapshot",
+            &snapshot[2],
+        ),
+        ("the server restarts empty while you hold a lock", &empty[0]),
+        (
+            "you ask for a free lock just after the server restarts empty",
+            &empty[1],
+        ),
+        (
+            "you wait up to 5 s for a free lock after an empty restart",
+            &empty[2],
         ),
         (
             "the server restarts empty while the holder is frozen or cut off",
-            cut_off,
+            &cut_off,
         ),
         (
-            "you ask for a free lock just after the server restarts empty",
-            request_after_restart,
+            "the server restarts empty, and the holder's connection dies silently",
+            &silent[0],
         ),
-        ("how long a crashed holder blocks others", crash),
+        ("the same with a restart from a snapshot", &silent[1]),
+        (
+            "a server with a replica hangs for 12 s while you hold a lock",
+            &stall_with_replica[0],
+        ),
+        (
+            "it restarts empty while you hold a lock",
+            &empty_with_replica[0],
+        ),
+        (
+            "you wait up to 5 s for a free lock after that",
+            &empty_with_replica[2],
+        ),
+        (
+            "it restarts from a snapshot while you hold a lock",
+            &snapshot_with_replica[0],
+        ),
+        (
+            "you wait up to 5 s for a free lock after that",
+            &snapshot_with_replica[2],
+        ),
+        (
+            "it crashes while you hold a lock, and its address moves to the replica",
+            &failover,
+        ),
+        ("how long a crashed holder blocks others", &crash),
         (
             "how long a live holder blocks others if it never releases",
-            hang,
+            &hang,
         ),
-        ("the server forbids Lua scripts", scriptless),
-        ("your old `SET NX` code uses the same lock", mixed),
-    ]
+        ("the server forbids Lua scripts", &scriptless),
+        ("your old `SET NX` code uses the same lock", &mixed),
+    ];
+    rows.map(|(name, cell)| (name, cell.clone())).into()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_manuals_table_shows_what_each_lock_does() {
     use Lock::*;
-    let mut columns =
-        join_all([ByHand, Rslock, Guard, Stoppable, Unstoppable, ByName, Lease].map(column)).await;
-    // The page has one column for the last three. A lease differs only in that it has no end, but its
-    // first extension comes too late for this test.
-    for same in columns.split_off(5) {
-        assert_eq!(same, columns[4]);
+    let locks = [ByHand, Rslock, Guard, Section, BehindTrait, ByName, Lease];
+    // Starting and killing a server blocks, so each column has a thread.
+    let threads =
+        locks.map(|lock| spawn_blocking(move || Handle::current().block_on(column(lock))));
+    let mut columns = try_join_all(threads).await.unwrap();
+    // The table has one column for all shapes of the port. A lease differs only in that it has no
+    // end, but the first extension of the longest TTL comes too late for this test.
+    for (same, lock) in columns.split_off(4).iter().zip(&locks[4..]) {
+        assert_eq!(*same, columns[2], "{lock:?}");
+    }
+    for ((name, old), (_, port)) in columns[0].iter().zip(&columns[2]) {
+        let is_worse = port.contains(TWO_HOLDERS) && old != TWO_HOLDERS;
+        assert!(!is_worse, "only the port has two holders if {name}");
     }
 
     let mut table = HEAD.to_owned();
@@ -105,15 +152,14 @@ async fn the_manuals_table_shows_what_each_lock_does() {
         let cells: Vec<&str> = columns.iter().map(|column| &*column[row].1).collect();
         table += &format!("| {name} | {} |\n", cells.join(" | "));
     }
-    assert_eq!(table, include_str!("outcomes.txt"));
+    assert!(table == OUTCOMES, "outcomes.txt differs from:\n{table}");
+}
 
-    // The page has some of these rows. So has the README, with the first three locks.
-    let page = include_str!("../../../../docs/migrating.md");
-    assert!(page.contains(HEAD));
-    for text in [page, include_str!("../../../../README.md")] {
-        let (_, excerpt) = text.split_once("| situation |").unwrap();
-        for row in excerpt.lines().skip(2).take_while(|row| !row.is_empty()) {
-            assert!(table.lines().any(|line| line.starts_with(row)), "{row}");
-        }
+#[test]
+fn the_readme_shows_rows_of_that_table() {
+    let readme = include_str!("../../../../README.md");
+    let (_, excerpt) = readme.split_once(HEAD).unwrap();
+    for row in excerpt.lines().take_while(|row| !row.is_empty()) {
+        assert!(OUTCOMES.lines().any(|line| line == row), "{row}");
     }
 }

@@ -14,7 +14,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use tokio::time::sleep;
 
 use ports::by_name::{Locks, NamedLocks};
-use ports::{lease, unstoppable};
+use ports::{guard, lease};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -24,11 +24,11 @@ async fn main() -> Result<()> {
     PrometheusBuilder::new()
         .with_http_listener(address)
         .install()?;
-    let builder = unstoppable::builder().masters([env::var("REDQUORUM_MASTERS")?]);
+    let builder = guard::builder().masters([env::var("REDQUORUM_MASTERS")?]);
     let redlock = builder.clone().connect().await?;
     let locks = NamedLocks::connect(builder).await?;
 
-    let _lease = lease::acquire_lease(&redlock, "lease").await?;
+    let _lease = lease::acquire_lease(&redlock, "lease", 900 * SECOND).await?;
     ensure!(locks.acquire("renewed", 30 * SECOND).await?);
     ensure!(locks.acquire("left for long", 900 * SECOND).await?);
     ensure!(locks.acquire("overrun", 5 * SECOND).await?);
