@@ -14,7 +14,7 @@ use crate::output::Output;
 use crate::risk::{AcceptedRisks, Risk};
 use crate::settings::Settings;
 
-const NO_QUARANTINE: &str = "the quarantine is off, so a restart can give a lock two holders: \
+const NO_QUARANTINE: &str = "the quarantine is off, so a restart or failover can give a lock two holders: \
     remove --no-quarantine, `restart-quarantine = false` and a URL's `restart_quarantine=false`";
 
 #[derive(Args)]

@@ -16,6 +16,10 @@ use crate::output::Output;
 /// This variable lists the tokens of all enclosing `run` commands, without labels.
 const HELD_TOKENS_VARIABLE: &str = "REDQUORUM_HELD";
 
+/// The end of the notice that masters are in quarantine.
+const QUARANTINE_REMEDY: &str = "; the quarantine follows a start or failover, and ends by itself; \
+    in a test, and only there, pass --no-quarantine";
+
 /// How long `run` waits for the lock before it prints what it is waiting for.
 const FIRST_NOTICE_DELAY: Duration = Duration::from_millis(600);
 
@@ -135,8 +139,9 @@ impl WantedLock<'_> {
             let mut faults = states.masters().iter().flat_map(|master| &master.fault);
             let is_quarantine = faults.any(|fault| matches!(fault, Fault::Quarantined { .. }));
             let error = events::quorum_error().filter(|error| is_quarantine && blames_ttl(error));
+            let remedy = if is_quarantine { QUARANTINE_REMEDY } else { "" };
             return Some(Obstacle::Masters(
-                error.unwrap_or_else(|| master_faults(&states)),
+                error.unwrap_or_else(|| master_faults(&states) + remedy),
             ));
         }
         // Check for a foreign value first. If there is one, `blockers` could mistake the keys of

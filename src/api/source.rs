@@ -132,7 +132,7 @@ pub(super) fn restart_quarantine(
             "the quarantine stays on, because the URL has restart_quarantine=true"
         }
         (_, Some(false)) => {
-            "the URL turns the quarantine off, so a restart can give a lock two holders; outside of tests, remove restart_quarantine=false"
+            "the URL turns the quarantine off, so a restart or failover can give a lock two holders; outside of tests, remove restart_quarantine=false"
         }
         _ => return Ok(is_on),
     };

@@ -64,10 +64,13 @@ async fn the_url_turns_the_quarantine_off_unless_the_config_file_turns_it_on() {
     host.write("config.toml", &masters);
     let ran = host.run("redquorum run a -w 0s -- true").await;
     assert_eq!(
-        ran.gave(0, "the URL turns the quarantine off")
-            .err
-            .lines()
-            .count(),
+        ran.gave(
+            0,
+            "the URL turns the quarantine off, so a restart or failover"
+        )
+        .err
+        .lines()
+        .count(),
         1
     );
     let strict = host.run("redquorum status --strict").await;
@@ -83,4 +86,14 @@ async fn the_url_turns_the_quarantine_off_unless_the_config_file_turns_it_on() {
 
     let misspelt = format!("redquorum status --masters '{url}e'");
     host.run(&misspelt).await.gave(65, "neither true nor false");
+}
+
+#[tokio::test]
+async fn the_wait_for_a_new_server_says_how_a_test_avoids_it() {
+    let (host, fleet) = Host::with_masters(1).await;
+    host.write("config.toml", format!("masters = {:?}", fleet.urls()));
+    let _waiter = host.start("redquorum run a -- true 2>log");
+    host.wait_for("log", "in quarantine").await;
+    let log = host.read("log");
+    assert!(log.contains("only there, pass --no-quarantine"), "{log}");
 }

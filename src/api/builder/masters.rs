@@ -133,6 +133,9 @@ impl Builder {
     /// a different certificate for each master. The library overrides each client's TCP settings
     /// and protocol version: it uses `TCP_NODELAY`, and RESP3 if the server supports that. The
     /// library opens its own connections, and sends nothing through the given clients.
+    ///
+    /// A client does not keep its URL, so `?restart_quarantine=false` has no effect here. In a test,
+    /// call [`restart_quarantine(false)`](Self::restart_quarantine) instead.
     #[doc(alias = "from_clients")]
     pub fn redis_clients(self, clients: impl IntoIterator<Item = RedisClient>) -> Self {
         clients.into_iter().fold(self, |builder, client| {
