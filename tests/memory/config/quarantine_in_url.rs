@@ -37,6 +37,7 @@ fn the_url_turns_the_quarantine_off_unless_something_turns_it_on() {
         (masters(&[on]).restart_quarantine(false), true),
         (masters(&[""]).restart_quarantine(false), false),
         (sentinel(OFF, &["", OFF]), false),
+        (sentinel("", &["", on]).restart_quarantine(false), true),
         (cluster(&[OFF, OFF]), false),
     ] {
         let redlock = builder.clone().build().unwrap();

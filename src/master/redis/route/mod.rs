@@ -92,12 +92,16 @@ impl Route {
         let with_parameter = sentinels
             .iter()
             .filter(|one| one.restart_quarantine.is_some());
-        Self::check_quarantines_agree(with_parameter.chain([&route]))?;
+        Self::check_quarantines_agree(with_parameter.clone().chain([&route]))?;
+        let restart_quarantine = with_parameter
+            .chain([&route])
+            .find_map(|one| one.restart_quarantine);
         let mut seeds = distinct_seeds(&name, &sentinels)?;
         seeds.iter_mut().for_each(|seed| seed.is_sentinel = true);
         Ok(Self {
             address: format!("{name} (sentinels)").into(),
             group: Some(new_group(seeds, &route.endpoint, Some(name))),
+            restart_quarantine,
             ..route
         })
     }
