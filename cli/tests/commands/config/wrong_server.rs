@@ -178,7 +178,7 @@ async fn kinds() -> Vec<String> {
             name: "a sentinel that announces an unreachable address",
             wrong: group(GROUP, &misleading),
             cause: format!("found at 127.0.0.1:{}", unused.number()),
-            remedy: "replica-announce-ip",
+            remedy: "unless that server is down, clients may need another address",
             mended: group(GROUP, &sentinel),
         },
     ])

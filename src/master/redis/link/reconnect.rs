@@ -78,7 +78,8 @@ impl Link {
     }
 
     /// Adds to a fault the address that the sentinels or cluster nodes announced. If no server was
-    /// ever reached, also adds a remedy, because the addresses may belong to another network.
+    /// ever reached, also adds a remedy, because the addresses may belong to another network. A
+    /// client that starts just after a crash sees the same fault, so the remedy names that case too.
     pub(super) fn add_location(&self, mut found: Diagnosis, server: &str) -> Diagnosis {
         let may_be_misled = matches!(found.fault, Fault::Unreachable { .. })
             && found.mistake.is_none()
@@ -86,11 +87,12 @@ impl Link {
         let remedy = match self.route.slot() {
             _ if !may_be_misled => "",
             Some(_) => {
-                "; if clients need another address, set cluster-announce-ip and cluster-announce-port on the nodes"
+                "; unless that node is down, clients may need another address: set \
+                 cluster-announce-ip and cluster-announce-port on the nodes"
             }
             None => {
-                "; if clients need another address, give it to `sentinel monitor`, and set \
-                 replica-announce-ip and replica-announce-port on the servers"
+                "; unless that server is down, clients may need another address: give it to \
+                 `sentinel monitor`, and set replica-announce-ip and replica-announce-port on the servers"
             }
         };
         if let Fault::Unreachable { cause } | Fault::Untrusted { cause } = &mut found.fault
