@@ -72,6 +72,8 @@ struct OpenIncident {
     began: Moment,
     latest: Moment,
     logged_at: Moment,
+    /// When the reporter saw that an outage was over, which is up to a second late.
+    quorum_found_at: Option<Moment>,
     count: u64,
     /// Some of the resources affected since the last log line. Empty if nothing has occurred since.
     unlogged_resources: Vec<String>,
@@ -153,6 +155,9 @@ impl IncidentLog {
         let mut state = lock(&self.state);
         state.open.retain(|kind, incident| {
             let can_end = *kind != NO_QUORUM || !self.lacks_quorum.load(Relaxed);
+            if can_end && *kind == NO_QUORUM {
+                incident.quorum_found_at.get_or_insert(now);
+            }
             if can_end && now.since(incident.latest) >= INCIDENT_ENDS_AFTER {
                 ends.push(incident.clone());
                 return false;
@@ -178,6 +183,7 @@ impl OpenIncident {
             began: now,
             latest: now,
             logged_at: now,
+            quorum_found_at: None,
             count: 1,
             unlogged_resources: Vec::new(),
             latest_reason: None,
@@ -187,6 +193,7 @@ impl OpenIncident {
     fn add(&mut self, occurrence: &Occurrence, now: Moment) {
         self.count += 1;
         self.latest = now;
+        self.quorum_found_at = None;
         self.latest_reason.clone_from(&occurrence.reason);
         if self.unlogged_resources.len() < MAX_LOGGED_RESOURCES
             && !self.unlogged_resources.contains(&occurrence.resource)
@@ -233,11 +240,16 @@ impl OpenIncident {
     /// an incident also shows its end.
     fn log(&self, message: std::fmt::Arguments<'_>) {
         let resources = (!self.unlogged_resources.is_empty()).then_some(&self.unlogged_resources);
+        let since_start = |moment: Moment| text(Rounded(moment.since(self.began)));
+        // A request can sleep through a quarantine after one failed attempt, so the time between
+        // the failures does not say how long an outage took.
+        let last_of_several = (self.count > 1).then_some(self.latest);
         log!(
             WARN,
             target: TARGET,
             count = self.count,
-            first_to_last = text(Rounded(self.latest.since(self.began))),
+            found_after = self.quorum_found_at.map(since_start),
+            first_to_last = last_of_several.map(since_start),
             including = resources.cloned().map(tracing::field::debug),
             last_reason = self.latest_reason.as_ref().map(text),
             "{message}"

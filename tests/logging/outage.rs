@@ -75,6 +75,23 @@ async fn an_outage_is_counted_each_minute_and_ends_only_with_a_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_end_of_an_outage_says_when_a_quorum_was_found() {
+    let (log, _logging) = Log::of_thread();
+    let (masters, redlock) = masters_and_client::<1>();
+    masters[0].reject(true);
+    redlock.lock(KEY).try_once().await.unwrap_err();
+    sleep(ms(15_000)).await;
+    masters[0].reject(false);
+    drop(redlock.lock(KEY).await.unwrap());
+    sleep(ms(11_000)).await;
+    assert_lines(
+        &log,
+        &["no quorum", "a quorum is back count=1 found_after=15 s"],
+    );
+    assert!(!log.lines()[1].contains("first_to_last"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_quorum_that_comes_and_goes_is_one_incident() {
     let (log, _logging) = Log::of_thread();
     let (masters, redlock) = masters_and_client::<1>();
