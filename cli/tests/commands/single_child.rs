@@ -185,6 +185,14 @@ async fn stopping_the_unit_lets_a_task_finish_and_is_no_failure_on_a_standby() {
     assert_eq!(fleet[0].get("worker").await, None);
 }
 
+/// systemd stops units in the reverse order of their start.
+#[test]
+fn the_unit_stops_before_a_redis_on_the_same_host() {
+    let unit = include_str!("../../../docs/samples/worker.service");
+    let mut earlier = setting(unit, "After").unwrap().split(' ');
+    assert!(earlier.any(|unit| unit == "redis-server.service"));
+}
+
 #[tokio::test]
 #[ignore = "needs systemd-analyze"]
 async fn sample_unit_is_valid_for_systemd() {

@@ -137,6 +137,28 @@ async fn assert_follows(haproxy: &Haproxy, servers: &[Server], target: Target) {
     locks_on(1).await;
 }
 
+/// A shell reads the file here. systemd removes quotes and backslashes from such a line alike.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs haproxy: make test-samples"]
+async fn sample_line_of_the_environment_file_keeps_its_backslash() {
+    let mut lines = SAMPLE
+        .lines()
+        .map(|line| line.trim_start_matches(['#', ' ']));
+    let line = lines.find(|line| line.starts_with("REDIS_PASSWORD="));
+    let script = format!("{}; printf %s \"$REDIS_PASSWORD\"", line.unwrap());
+    let read = Command::new("sh").args(["-c", &script]).output().await;
+    let password = String::from_utf8(read.unwrap().stdout).unwrap();
+
+    let group = Group::without_sentinels(&Program::redis(), 2, PASSWORD).await;
+    for server in &group.servers {
+        server.run(r#"ACL SETUSER haproxy on >se"cret +info"#).await;
+    }
+    let variables = [("REDIS_USER", "haproxy"), ("REDIS_PASSWORD", &password)];
+    let haproxy = Haproxy::start(SAMPLE, &addresses(&group.servers), &variables);
+    let target = Target::masters(vec![haproxy.url().replace("//", "//:secret@")]);
+    assert_follows(&haproxy, &group.servers, target).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs haproxy: make test-samples"]
 async fn sample_finds_the_primary_with_a_password() {
