@@ -60,6 +60,26 @@ async fn s16_sqlite_refuses_the_late_write() {
     .await;
 }
 
+/// Tokens of different locks are unrelated, so the row refuses a holder who has done nothing wrong.
+#[tokio::test]
+async fn a_row_needs_one_lock_name() {
+    let db = rusqlite::Connection::open_in_memory().unwrap();
+    db.execute(statement("table"), []).unwrap();
+    db.execute(ROWS, []).unwrap();
+    let server = Server::start().await;
+    let redlock = client::connect(server.builder()).await;
+    let token = async |name| redlock.lock(name).fenced().await.unwrap().fencing_token();
+    let write = |id, token| guarded_update::set_amount(&db, id, 1, token).unwrap();
+
+    let (one, other) = (token("order:1").await, token("order:2").await);
+    assert!(write("7", one.max(other)));
+    assert!(!write("7", one.min(other)));
+
+    for _order in 0..2 {
+        assert!(write("8", token("stock:8").await));
+    }
+}
+
 /// Passes the parameters that the comments of `stock.sql` list.
 async fn assert_server_refuses_the_late_write(engine: Engine) {
     let db = Database::start(engine).await;
