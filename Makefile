@@ -42,6 +42,8 @@ lint: ## Check the format, and run clippy on everything
 
 docs: ## Build the documentation; a warning is an error
 	@scripts/need cc libssl
+	@# This checks the links in private comments. The public build comes last, and replaces its pages.
+	RUSTDOCFLAGS="-D warnings" cargo doc --locked -p redquorum --no-deps --all-features --document-private-items
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked -p redquorum --no-deps --all-features
 
 features: ## Compile with each feature alone, except those of `make tls`

@@ -131,7 +131,7 @@ impl Redlock {
     /// The resource must not be empty, and the key must not be longer than 8 KiB. Keys that have a
     /// hash tag and end with `:fence`, `:queue` or `:since`, such as `{orders:42}:fence`, are
     /// reserved for the library's own data. A request that breaks these rules fails with
-    /// [`InvalidRequest`](crate::InvalidRequest).
+    /// [`InvalidRequest`].
     ///
     /// Nothing is sent until you await the request, which you must do in a tokio runtime.
     #[doc(alias("acquire", "acquire_no_guard", "mutex", "write_lock", "rwlock"))]
