@@ -77,8 +77,8 @@ impl Builder {
     /// holder's lock gets a second holder. Use [`sentinel`](Self::sentinel) instead.
     ///
     /// Use `max_pause` only for locks that merely avoid duplicate work, for locks whose writes are
-    /// [fenced](crate::Request::fenced), or to [keep the long TTL of a plain
-    /// `SET NX`](crate::guide::migrating#keep-the-old-ttl), which has no pause at all.
+    /// [fenced](crate::Request::fenced), or to [port a plain `SET NX`](crate::guide::migrating),
+    /// which has no pause at all.
     /// Allow a few seconds: a holder needs up to 0.5 s to reconnect, 1 to 2 s to notice a failover,
     /// and over 5 s if its connection died without a reset.
     ///
@@ -92,6 +92,8 @@ impl Builder {
     ///   forbids some keys under the prefix.
     /// - Clients store the start and end of the pause in keys that end in `}:since`. If a client's
     ///   ACL forbids them, the limit has no effect in that client, and the client logs a warning.
+    /// - Until a server has run for a request's TTL, the first client with a limit waits through
+    ///   the whole limit. So does the next client to start after a `FLUSHDB`.
     /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less
     ///   than the limit.
     /// - A new server may have forgotten a [minimum hold](crate::Request::min_hold), or the key
