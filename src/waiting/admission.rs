@@ -10,7 +10,7 @@
 //! while their leases run out. So a *crowd* of active requests closes the gate too, and the next wave
 //! also waits until half of them have ended.
 //!
-//! Requests that nobody polls are no load. A crowd of them [stops counting](crate::runtime::active),
+//! Requests that nobody polls are no load. A crowd of them [stops counting](crate::runtime::crowd),
 //! and a wave that consists mostly of them does not delay the next one.
 
 use std::sync::Arc;

@@ -282,7 +282,7 @@ impl MemoryMaster {
     }
 }
 
-/// The methods behind a [`MemoryMasterView`].
+/// The methods behind a `MemoryMasterView`.
 impl MemoryMaster {
     pub(crate) fn address(&self) -> &Arc<str> {
         &self.shared.address
