@@ -195,10 +195,13 @@ impl Request {
     /// # }
     /// ```
     ///
-    /// While the clients are connected to healthy masters, a fair request is not overtaken by a fair
-    /// request that was made over 100 ms later. So use `fair` in all clients of the lock. [P3] says
-    /// when other requests can overtake. The order needs the masters' queues, and so their scripts
-    /// and pub/sub. A fair request takes one more round trip, to one master.
+    /// A fair request is not overtaken by a fair request that was made over 100 ms later, so use
+    /// `fair` in all clients of the lock. One master keeps the order. It may be distant or slow, but
+    /// if it hangs, restarts or refuses writes, the requests that wait at that moment lose their
+    /// order. [P3] has the limits, and says when other requests can overtake.
+    ///
+    /// A fair request takes one more round trip, to that master, and each hand-over waits for it.
+    /// The order needs scripts and pub/sub. Without them, the first fair request logs a warning.
     ///
     /// `fair` has no effect on a request that does not wait, such as one with
     /// [`fail_if_busy`](Self::fail_if_busy). Only plain and [fenced](Self::fenced) locks have this
@@ -288,8 +291,10 @@ impl<K: Kind> Request<K> {
     /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
     /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks other
     /// clients for an hour. A server that has just started also grants no such lock for an hour,
-    /// because it may have forgotten one that is still held (the *quarantine*). Keep a long TTL
-    /// only for locks that must [outlast a long outage](crate::guide::migrating#longer-outages).
+    /// because it may have forgotten one that is still held (the *quarantine*). A long TTL is
+    /// right for a [port](crate::guide::migrating) of a lock that has one, and for a lock that must
+    /// outlast a long outage. [`max_pause`](crate::Builder::max_pause) then limits the wait after a
+    /// start, at the risk of a second holder.
     ///
     /// If any client of the same masters has a default TTL that is shorter than `ttl`, [set
     /// `max_ttl`](crate::guide::operations#different-ttls).

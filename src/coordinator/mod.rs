@@ -355,6 +355,10 @@ impl Masters {
         self.select(|master| self.all[master].outage().is_none())
     }
 
+    pub(crate) fn has_reachable_quorum(&self) -> bool {
+        self.settings.quorum.is_met_by(self.reachable().len())
+    }
+
     /// For how long the known quarantines rule out a quorum for a lock with this TTL.
     pub(crate) fn min_time_until_quorum(&self, ttl: Ttl) -> Duration {
         let mut times = Vec::from_iter(self.all.iter().map(|master| master.quarantine(ttl)));

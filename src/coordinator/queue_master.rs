@@ -12,7 +12,7 @@
 //! | refuses writes | leave | leave when it refuses their join |
 //!
 //! Clients can still disagree. For example, a new client takes a slow master for a distant one. So
-//! a waiter that keeps being passed over joins the queues of all masters (`waiting/steps.rs`).
+//! a waiter that keeps being passed over joins the queues of all masters (`waiting/passed_over.rs`).
 
 #[cfg(test)]
 mod tests;

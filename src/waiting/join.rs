@@ -7,8 +7,8 @@
 //! until the poll interval (1 s) is over. A fair request, or one for a permit, usually keeps all
 //! masters as candidates even then.
 //!
-//! 1. `join/plain.lua` adds the process to the queue and notifies the holder. The holder's token names
-//!    its pub/sub channel.
+//! 1. `join/plain.lua` adds the process to the queue and notifies the holder. The holder's token
+//!    names its pub/sub channel.
 //! 2. The holder's release wakes the first process that is still subscribed.
 //! 3. That process makes an ordinary attempt. If somebody else was faster, it keeps its position.
 //!
@@ -23,9 +23,10 @@
 //!
 //! A new request normally makes an attempt before it joins. But a request for an exclusive lock or
 //! a permit joins first if, within the last 100 ms, its process has released the lock after meeting
-//! other processes, or has given up waiting (`coordinator/local_queues.rs`). Other processes may be waiting then. Without
-//! this rule, a request that is cancelled and made again would overtake them. `try_once` and the
-//! last attempt of a wait ignore the queue, unless the request is fair (`fair.rs`).
+//! other processes, or has given up waiting (`coordinator/local_queues.rs`). Other processes may be
+//! waiting then. Without this rule, a request that is cancelled and made again would overtake them.
+//! `try_once` and the last attempt of a wait ignore the queue, unless the request is fair
+//! (`fair.rs`).
 
 use std::future::pending;
 use std::mem;
@@ -105,9 +106,10 @@ impl<'a> Joiner<'a> {
         let is_silent =
             |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
         if plan.candidates.iter().all(is_silent) && choose(plan.candidates).is_none() {
-            if self.has_quorum_without_silent_masters() {
+            if masters.has_reachable_quorum() {
                 plan.candidates = masters.reachable();
             } else {
+                masters.report_silent_as_needed();
                 place.with_queue(LocalQueue::begin_backoff);
                 let _ = timeout(POLL_INTERVAL, place.woken()).await;
             }
@@ -130,7 +132,6 @@ impl<'a> Joiner<'a> {
             let mut reply = self.send(master, action, key.clone());
             reply.ask_skipped(reply.silent());
             let (others, other_replies) = self.join_others(choice, keeps_order, &mut plan);
-
             let joined = others.union(MasterSet::only(master));
             if keeps_order {
                 self.leave_obsolete(place, joined, false);
@@ -146,7 +147,7 @@ impl<'a> Joiner<'a> {
             match merge_advice(reply.advice(), other_replies, choice.timeout).await {
                 // The joins of earlier requests may have been held up too, and have run after this.
                 Some(Advice::Free) if !is_on_time => {
-                    self.min_timeout = (2 * reply.elapsed()).min(POLL_INTERVAL);
+                    self.min_timeout = 2 * reply.elapsed();
                     return StepResult::Done;
                 }
                 Some(advice) => {
@@ -173,16 +174,6 @@ impl<'a> Joiner<'a> {
             // poll interval. `NoQueue` makes the waiter go on with attempts instead of joins.
             _ => StepResult::NoQueue,
         }
-    }
-
-    /// If there is no such quorum, reports that this request needs the silent masters.
-    fn has_quorum_without_silent_masters(&self) -> bool {
-        let masters = self.masters;
-        let has_quorum = masters.settings.quorum.is_met_by(masters.reachable().len());
-        if !has_quorum {
-            masters.report_silent_as_needed();
-        }
-        has_quorum
     }
 
     /// Records where the wake-up will come from. If the plan asks for `CLIENT TRACKING`, also sends
@@ -238,7 +229,9 @@ impl<'a> Joiner<'a> {
             return false;
         }
         self.masters.all[choice.master].report_overdue(Need::Optional);
-        self.has_quorum_without_silent_masters();
+        if !self.masters.has_reachable_quorum() {
+            self.masters.report_silent_as_needed();
+        }
         place.with_queue(|queue| queue.confirm_head_is_active(choice.patience));
         reply.await_replies(choice.patience, |_| true).await
     }

@@ -31,6 +31,7 @@
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
+//! | `passed_over.rs` | when a waiter joins the queues of all masters |
 //! | `fair.rs` | requests that are served in order of arrival |
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `restart.rs` | starts a request again that has given its locks up, or has met an outage with `fail_if_busy` |
@@ -47,6 +48,7 @@ mod limits;
 pub(crate) mod marker;
 mod outage;
 mod paced;
+mod passed_over;
 pub(crate) mod progress;
 mod recount;
 mod restart;

@@ -13,19 +13,16 @@
 use std::mem;
 use std::time::Duration;
 
+use super::passed_over::Turns;
 use super::{Access, Trigger};
 use crate::coordinator::local_queue::Turn;
 use crate::core::MasterSet;
 use crate::master::queue::{Advice, FreePermits, Score};
-use crate::settings::timing::{PASSED_OVER_FOR, POLL_INTERVAL};
+use crate::settings::timing::POLL_INTERVAL;
 
 /// A *false alarm* is a master's report that the lock is free, after which the waiter does not get
 /// the lock. After this many false alarms in a row, the waiter backs off instead of trying at once.
 const MAX_FALSE_ALARMS: u32 = 3;
-
-/// A waiter is *passed over* if its turn has come this often, and it still lacks the lock. The
-/// processes that get the lock may be queueing on another master, so it joins all masters' queues.
-const MISSED_TURNS: u8 = 2;
 
 /// The least time between two reads of the key on masters other than the one where the waiter
 /// queues. It is 1.5 poll intervals, so the waiter reads at every second poll.
@@ -82,8 +79,7 @@ pub(super) struct JoinPlan {
     pub(super) renews_tracking: bool,
     /// The join follows a backoff, so the rate limit for wake-ups does not apply.
     pub(super) is_poll: bool,
-    /// Join the other masters' queues too, because the waiter is [passed over](MISSED_TURNS), or the
-    /// key on its master may be a leftover.
+    /// Join the other masters' queues too (`passed_over.rs`).
     pub(super) joins_all: bool,
 }
 
@@ -151,14 +147,9 @@ pub(super) struct WaiterState {
     /// How many times in a row the queue's master has reported the lock free, although the request
     /// then did not get the lock.
     false_alarms: u32,
-    /// How often the request was woken, or was told that the lock is free.
-    turns: u8,
-    /// The last join went to all masters.
-    has_joined_all: bool,
-    /// The request has been woken since it last slept or made an attempt.
+    turns: Turns,
+    /// The request has been woken since its last join or attempt.
     is_woken: bool,
-    /// The request is first, but the key on the queue's master is not that of a live client.
-    suspects_leftover: bool,
     /// The score of the first process in the master's queue, which is a sorted set, and when that
     /// process will count as unresponsive. A live process changes its score before then.
     process_ahead: Option<(Score, Duration)>,
@@ -196,35 +187,25 @@ impl WaiterState {
         result: StepResult,
         context: StepContext,
     ) -> Step {
-        self.count_turns(result, context);
+        let is_lock = !matches!(access, Access::OneOf(_));
+        match result {
+            StepResult::Woken => self.turns.record_wake_up(),
+            StepResult::Advised(advice, _) => {
+                self.turns.record_advice(advice, is_lock, context.is_fair);
+            }
+            _ => {}
+        }
         match access {
             Access::Exclusive | Access::Shared => match self.step_for_lock(result, context) {
                 // A reader that has missed its turns gives way no longer. The queues that it would
                 // have to be first in may never agree.
-                Step::Try(_) if self.is_passed_over(context) => Step::Try(Trigger::IgnoringQueue),
+                Step::Try(_) if self.turns.is_passed_over(context.waited) => {
+                    Step::Try(Trigger::IgnoringQueue)
+                }
                 step => step,
             },
             Access::OneOf(permits) => self.step_for_permit(permits, result, context),
         }
-    }
-
-    fn count_turns(&mut self, result: StepResult, context: StepContext) {
-        match result {
-            StepResult::Woken | StepResult::Advised(Advice::Free | Advice::Permits(_), _) => {
-                self.turns = self.turns.saturating_add(1);
-            }
-            // Readers that look for writers on another master may never leave a turn to miss.
-            StepResult::Advised(Advice::SleepBehindReaders { .. }, _) => self.turns = MISSED_TURNS,
-            // A fair request that is not first could not use a turn in another queue.
-            StepResult::Advised(advice, _) if context.is_fair && advice.is_behind() => {
-                self.turns = 0;
-            }
-            _ => {}
-        }
-    }
-
-    fn is_passed_over(&self, context: StepContext) -> bool {
-        self.turns >= MISSED_TURNS && context.waited >= PASSED_OVER_FOR
     }
 
     /// Chooses the next step for an exclusive or a read lock. Such a waiter makes an attempt
@@ -235,14 +216,9 @@ impl WaiterState {
             StepResult::Begin | StepResult::Advised(..) => mem::take(&mut self.is_woken),
             _ => self.is_woken,
         };
-        if let StepResult::Advised(advice, _) = result {
-            self.suspects_leftover = matches!(advice, Advice::NoWakeUp { .. });
-        }
         match result {
-            // A slow master's check could take longer than the processes in another queue wait.
-            StepResult::Woken if self.has_joined_all && self.turns > MISSED_TURNS => {
-                Step::Try(Trigger::Retry)
-            }
+            // The processes in another queue would not wait for a slow master to confirm this turn.
+            StepResult::Woken if self.turns.may_be_elsewhere() => Step::Try(Trigger::Retry),
             // Like a waiter for a permit, a fair one stays in its queue, and checks each wake-up.
             StepResult::Begin | StepResult::Woken if context.is_fair => {
                 self.step_for_permit(1, result, context)
@@ -290,7 +266,7 @@ impl WaiterState {
             StepResult::Turn(turn @ (Turn::AlreadyHead | Turn::MustJoin)) => {
                 self.turn = turn;
                 // A slow master's offers all come too late, and could keep the request from joining.
-                if self.is_passed_over(context) && !self.has_joined_all {
+                if self.turns.must_join_all(context.waited) {
                     return self.join(context);
                 }
                 Step::TakeOffer(permits)
@@ -465,9 +441,8 @@ impl WaiterState {
             return self.choose_backoff();
         };
         let silent = self.process_ahead.take_if(|(_, at)| *at <= context.waited);
-        self.has_joined_all = self.suspects_leftover || self.is_passed_over(context);
         Step::Join(JoinPlan {
-            joins_all: self.has_joined_all,
+            joins_all: self.turns.begin_join(context.waited),
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),
             tracked_permit: self.tracked_permit,

@@ -19,6 +19,9 @@
 //! and `unlock`. The masters speak RESP2 and RESP3, run the real scripts in Lua 5.1, and have clocks
 //! that are up to 0.85 % off.
 //!
+//! Every fourth seed has a second run, in which 2 to 8 clients keep contending for one lock while a
+//! minority of the masters stays sick (`engine/sickness.rs`).
+//!
 //! # What is not covered
 //!
 //! The simulation has no Cluster, no `unlock` of a paused holder beside restarts, no races between

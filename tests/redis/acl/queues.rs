@@ -169,7 +169,8 @@ async fn a_fair_process_that_may_not_publish_gets_the_lock_and_leaves_the_queue(
 async fn the_health_report_names_the_rule_without_which_fair_requests_keep_no_order() {
     let server = Server::start().await;
     for (channels, is_named) in [("resetchannels", true), ("&redquorum:*", false)] {
-        set_user(&server, &["resetchannels", channels, "~*", "+@all"]).await;
+        let rules = format!("redquorum on >password ~* +@all resetchannels {channels}");
+        set_user(&server, &Vec::from_iter(rules.split(' '))).await;
         let warnings = redlock(&server).masters().await.warnings();
         let names_rule = |text: &String| text.contains("fair") && text.contains("&redquorum:*");
         assert_eq!(warnings.iter().any(names_rule), is_named, "{warnings:?}");

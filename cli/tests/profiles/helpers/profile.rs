@@ -67,6 +67,7 @@ impl Profile {
     };
     pub const TAGGED_PREFIX_ACL: Self = Self {
         prefix: "app:{lock}:",
+        remedy: "&redquorum:*",
         ..Self::working(
             "the ACL allows only the keys `~app:*`, and your `key_prefix` is `app:{lock}:`",
             Self::PREFIX_ACL.server,

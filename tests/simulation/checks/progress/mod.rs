@@ -5,7 +5,7 @@
 //! |---|---|
 //! | P1: a lock is kept | `holding.rs` |
 //! | P2: a free lock is granted | `ties.rs` |
-//! | P3: a waiter gets its turn | `waiting.rs` |
+//! | P3: a waiter gets its turn | `waiting.rs`, and `turns.rs` beside a sick minority |
 //! | P4: results are true | `results.rs` |
 //! | P5: a fleet recovers | `engine/network/dial_limits.rs`, `scenarios/overload/fleet.rs` |
 //! | P1 and P2 in a failover | `checks/failover.rs` |

@@ -1,0 +1,104 @@
+//! Decides when a waiter joins the queues of all masters, and not just one. There is no I/O.
+//!
+//! Clients can disagree on the master that keeps a lock's queue (`coordinator/queue_master.rs`). The
+//! processes in the faster queue then get the lock each time, and those in the other would starve.
+//! A waiter can't see the other queue, but it notices that it misses its turns. With its old time of
+//! arrival, it is then first in any queue that it joins.
+
+use std::time::Duration;
+
+use crate::master::queue::Advice;
+use crate::settings::timing::PASSED_OVER_FOR;
+
+/// A waiter is *passed over* if its turn has come this often, and it still lacks the lock.
+const MISSED_TURNS: u8 = 2;
+
+/// What one waiter has seen of its turns.
+#[derive(Default)]
+pub(super) struct Turns {
+    /// How often the waiter was woken, or was told that the lock is free.
+    count: u8,
+    /// The waiter is first, but the key on its master is not that of a live client.
+    suspects_leftover: bool,
+    /// The last join went to all masters.
+    has_joined_all: bool,
+}
+
+impl Turns {
+    pub(super) fn record_wake_up(&mut self) {
+        self.count = self.count.saturating_add(1);
+    }
+
+    /// Records the reply to a join. `is_lock` is false for a request for a permit.
+    pub(super) fn record_advice(&mut self, advice: Advice, is_lock: bool, is_fair: bool) {
+        self.suspects_leftover = is_lock && matches!(advice, Advice::NoWakeUp { .. });
+        match advice {
+            Advice::Free | Advice::Permits(_) => self.record_wake_up(),
+            // Readers that look for writers on another master may never leave a turn to miss.
+            Advice::SleepBehindReaders { .. } => self.count = MISSED_TURNS,
+            // A fair request that is not first could not use a turn in another queue.
+            _ if is_fair && advice.is_behind() => self.count = 0,
+            _ => {}
+        }
+    }
+
+    pub(super) fn is_passed_over(&self, waited: Duration) -> bool {
+        self.count >= MISSED_TURNS && waited >= PASSED_OVER_FOR
+    }
+
+    /// Whether the waiter is passed over, and has done nothing about that yet.
+    pub(super) fn must_join_all(&self, waited: Duration) -> bool {
+        self.is_passed_over(waited) && !self.has_joined_all
+    }
+
+    /// Records a join, and returns whether it goes to all masters.
+    pub(super) fn begin_join(&mut self, waited: Duration) -> bool {
+        self.has_joined_all = self.suspects_leftover || self.is_passed_over(waited);
+        self.has_joined_all
+    }
+
+    /// Whether the latest turn may be one in another master's queue.
+    pub(super) fn may_be_elsewhere(&self) -> bool {
+        self.has_joined_all && self.count > MISSED_TURNS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BEHIND: Advice = Advice::SleepBehind { millis: 1_000 };
+    const READERS: Advice = Advice::SleepBehindReaders { millis: 1_000 };
+    const LEFTOVER: Advice = Advice::NoWakeUp {
+        sleep_millis: 1_000,
+        permit: 0,
+    };
+
+    #[test]
+    fn p3_a_waiter_joins_all_queues_only_if_its_own_has_failed_it() {
+        use Advice::Free;
+        let (short, long) = (PASSED_OVER_FOR / 2, PASSED_OVER_FOR);
+        // The replies so far, the wait, and the result for a default request and a fair one.
+        let table: [(&[Advice], _, _); 9] = [
+            (&[BEHIND, BEHIND], long, [false, false]),
+            (&[Free], long, [false, false]),
+            (&[Free, Free], short, [false, false]),
+            (&[Free, Free], long, [true, true]),
+            (&[Free, Free, BEHIND], long, [true, false]),
+            (&[READERS], short, [false, false]),
+            (&[READERS], long, [true, true]),
+            (&[LEFTOVER], short, [true, true]),
+            (&[LEFTOVER, BEHIND], long, [false, false]),
+        ];
+        for (replies, waited, expected) in table {
+            let joins_all = [false, true].map(|is_fair| {
+                let mut turns = Turns::default();
+                for advice in replies {
+                    turns.record_advice(*advice, true, is_fair);
+                }
+                turns.begin_join(waited)
+            });
+            assert_eq!(joins_all, expected, "{replies:?} in {waited:?}");
+        }
+    }
+}
