@@ -26,6 +26,8 @@ pub(crate) struct Join {
     pub(crate) client_name: ClientName,
     /// How long the process's first waiter has waited, which determines its position.
     pub(crate) waited_millis: u32,
+    /// The waiter has missed a turn, so it takes that position even if the lock is free.
+    pub(crate) has_missed_turn: bool,
     /// `Some` if the process has a fair request, and so takes that position even if it was woken.
     pub(crate) order: Option<FairOrder>,
 }

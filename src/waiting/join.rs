@@ -127,8 +127,8 @@ impl<'a> Joiner<'a> {
             let master = choice.master;
             self.reaction_millis = choice.reaction_time.as_millis() as u16;
             let _tracking = self.track_key(place, master, &plan);
-            let unresponsive = plan.unresponsive_score.take();
-            let action = self.join_action(place, master, keeps_order, unresponsive);
+            let join = self.join_request(master, keeps_order, &plan);
+            let action = self.join_action(place, join, plan.unresponsive_score.take());
             let mut reply = self.send(master, action, key.clone());
             reply.ask_skipped(reply.silent());
             let (others, other_replies) = self.join_others(choice, keeps_order, &mut plan);
@@ -217,7 +217,7 @@ impl<'a> Joiner<'a> {
                 || joins_all && master != choice.master && has_queue(master)
         });
         let join = |master| {
-            let action = self.action(self.join_request(master, keeps_order), None, 0);
+            let action = self.action(self.join_request(master, keeps_order, plan), None, 0);
             self.send(master, action, self.key.clone())
         };
         (others, others.iter().map(join).collect())
@@ -301,13 +301,7 @@ impl<'a> Joiner<'a> {
 
     /// Builds the command that joins the queue. For a semaphore, the command asks for one free
     /// permit for each task in the local queue, up to [`FreePermits::CAPACITY`].
-    fn join_action(
-        &self,
-        place: &Place,
-        master: usize,
-        keeps_order: bool,
-        unresponsive_score: Option<Score>,
-    ) -> Action {
+    fn join_action(&self, place: &Place, join: Join, unresponsive_score: Option<Score>) -> Action {
         let tasks = matches!(self.access, Access::OneOf(_)).then(|| {
             place.with_queue(|queue| {
                 // Tell the local queue that its head, this task, is still running. Otherwise the
@@ -318,7 +312,6 @@ impl<'a> Joiner<'a> {
             })
         });
         let wanted = tasks.flatten().unwrap_or(1).min(FreePermits::CAPACITY) as u8;
-        let join = self.join_request(master, keeps_order);
         self.action(join, unresponsive_score, wanted)
     }
 
@@ -333,7 +326,7 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    fn join_request(&self, master: usize, keeps_order: bool) -> Join {
+    fn join_request(&self, master: usize, keeps_order: bool, plan: &JoinPlan) -> Join {
         let master = &self.masters.all[master];
         let mut waited = self.began.elapsed();
         let order = keeps_order.then(|| {
@@ -348,6 +341,7 @@ impl<'a> Joiner<'a> {
         Join {
             client_name: self.masters.name,
             waited_millis: waited.as_millis().try_into().unwrap_or(u32::MAX),
+            has_missed_turn: plan.has_missed_turn,
             order,
         }
     }

@@ -42,6 +42,11 @@ impl Turns {
         }
     }
 
+    /// Call it only while the waiter still lacks the lock.
+    pub(super) fn has_missed_one(&self) -> bool {
+        self.count > 0
+    }
+
     pub(super) fn is_passed_over(&self, waited: Duration) -> bool {
         self.count >= MISSED_TURNS && waited >= PASSED_OVER_FOR
     }

@@ -81,6 +81,7 @@ pub(super) struct JoinPlan {
     pub(super) is_poll: bool,
     /// Join the other masters' queues too (`passed_over.rs`).
     pub(super) joins_all: bool,
+    pub(super) has_missed_turn: bool,
 }
 
 /// The outcome of a `Step`, from which the next step is chosen.
@@ -442,6 +443,7 @@ impl WaiterState {
         };
         let silent = self.process_ahead.take_if(|(_, at)| *at <= context.waited);
         Step::Join(JoinPlan {
+            has_missed_turn: self.turns.has_missed_one(),
             joins_all: self.turns.begin_join(context.waited),
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),

@@ -69,8 +69,10 @@ impl<'a> Waiter<'a> {
                 candidates: self.joiner.masters.every(),
                 ..JoinPlan::default()
             };
-            let result = Box::pin(self.joiner.join(place, plan)).await;
-            return matches!(result, StepResult::Advised(advice, _) if advice.is_behind());
+            // The wait is over, so a late master gets less patience than usual.
+            let limit = self.joiner.masters.short_timeout().max(WAKE_REACTION);
+            let result = timeout(limit, Box::pin(self.joiner.join(place, plan))).await;
+            return matches!(result, Ok(StepResult::Advised(advice, _)) if advice.is_behind());
         }
         self.is_behind == Some(true) || !place.is_head()
     }

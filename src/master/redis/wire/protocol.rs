@@ -182,10 +182,13 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
         Action::Join(joining, silent) => {
             let is_shared = u8::from(command.token.is_shared());
             script.arg((2, key, command.queue(), join(joining), is_shared));
-            match (joining.order, silent) {
-                (None, _) => script.arg(silent),
-                (Some(order), None) => script.arg(("", order.reaction_millis, order.sent_at)),
-                (Some(order), _) => script.arg((silent, order.reaction_millis, order.sent_at)),
+            match silent {
+                Some(score) => script.arg(score),
+                None => script.arg(""),
+            };
+            match joining.order {
+                Some(order) => script.arg((order.reaction_millis, order.sent_at)),
+                None => script.arg(joining.has_missed_turn.then_some(1)),
             }
         }
         Action::JoinSemaphore {

@@ -2,7 +2,7 @@
 -- score is the time of arrival, in microseconds. It is negative once the process has been woken.
 -- KEYS[1]: the lock; KEYS[2]: its queue; ARGV[1]: the process; ARGV[2]: the poll interval in
 -- milliseconds; ARGV[3]: the milliseconds it has waited; ARGV[4]: 1 for a read lock;
--- ARGV[5]: optional, a score that the first process has kept for so long that it must be
+-- ARGV[5]: empty, or a score that the first process has kept for so long that it must be
 -- unresponsive.
 -- Both return one of:
 -- 0: the lock is available, and nobody is ahead. Another number: the milliseconds to sleep.

@@ -1,4 +1,5 @@
--- Joins a lock's queue, unless a new waiter finds the lock available and nobody ahead. Uses base.lua.
+-- Joins a lock's queue, as a rule only if the process must wait. Uses base.lua.
+-- ARGV[6]: optional, 1 if the process has missed a turn.
 
 -- More unresponsive processes may be behind the first, so this drops all that are ahead. Live ones
 -- get a notification, and join again at their old position.
@@ -29,8 +30,8 @@ end
 
 -- PUBLISH always comes before ZADD: a process that may not publish stays out of this queue.
 if is_available and first == process then
-  if score == 0 and waited > 0 then
-    -- The process has already waited, and must have a place if another is faster again.
+  if score == 0 and ARGV[6] == '1' then
+    -- The process must have a place, in case another is faster again.
     redis.call('PUBLISH', process, '')
     enter(arrival())
   end
