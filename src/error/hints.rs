@@ -65,7 +65,7 @@ pub(super) fn describe_holder(holder: Option<&str>, report: &RoundReport) -> Str
     if report.met_foreign_value {
         return "held by another library, or its key has other data".to_owned();
     }
-    if report.is_free_for_others && holder.is_none() && report.key_expires_in.is_none() {
+    if report.is_free_for_others() && holder.is_none() && report.key_expires_in.is_none() {
         return "free, but an earlier request is ahead in its queue".to_owned();
     }
     let holder = holder.unwrap_or("someone else").escape_debug();

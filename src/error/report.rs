@@ -56,8 +56,6 @@ pub struct RoundReport {
     pub(crate) key_expires_in: Option<NonZeroU16>,
     /// The report may be stale: the masters did not answer the last attempt before the wait ended.
     pub(crate) is_outdated: bool,
-    /// A fair request made no attempt on a free lock, because earlier requests wait for it.
-    pub(crate) is_free_for_others: bool,
     /// A hash of the token of a refused attempt.
     pub(crate) token_hash: u64,
     /// Why a lock was not held at its release. It is here because `ReleaseError::NotHeld` can't get
@@ -123,6 +121,15 @@ impl RoundReport {
             .iter()
             .filter(|master| master.vote == Some(vote))
             .count()
+    }
+
+    /// Whether a fair request made no attempt on a free lock, because earlier requests wait for it.
+    /// Only then does a master have neither a vote nor a fault.
+    pub(crate) fn is_free_for_others(&self) -> bool {
+        let masters = self.masters.iter();
+        let free =
+            masters.filter(|master| master.vote == Some(Vote::Absent) && master.fault.is_none());
+        2 * free.count() > self.masters.len()
     }
 
     /// How many masters have said yes or no.

@@ -78,13 +78,11 @@ pub(super) async fn refuse_out_of_turn(
         latency: None,
         fault: None,
     });
-    let mut report = RoundReport::new(reports.collect());
-    report.is_free_for_others = masters.settings.quorum.is_met_by(free.len());
     reading.has_quorum().then(|| LockError::Taken {
         resource: as_text(&target.resource),
         holder: None,
         needed: masters.settings.quorum.needed(),
         elapsed: began.elapsed(),
-        report,
+        report: RoundReport::new(reports.collect()),
     })
 }
