@@ -10,7 +10,8 @@ use redquorum::{Guard, Redlock, ReleaseError};
 pub trait Locker {
     type Guard: Send;
 
-    /// Returns `None` if somebody else still holds the lock after `wait`.
+    /// Returns `None` if somebody else still holds the lock after `wait`. Returns an error if the
+    /// server can't grant locks within `wait`, and may do so early if that is already certain.
     fn acquire(
         &self,
         key: &str,
