@@ -55,6 +55,8 @@ pub(crate) struct LocalQueue {
     others_may_wait: bool,
     /// Since this queue began, another process has had the lock or waited for it.
     has_met_others: bool,
+    /// A task of this process has released a read lock since the head last woke.
+    has_local_release: bool,
     /// Since when the tasks of this process have passed the lock among themselves without waking
     /// another process.
     streak_began: Option<Instant>,
@@ -180,6 +182,7 @@ impl LocalQueue {
             wake_source: WakeSource::NotJoined,
             others_may_wait,
             has_met_others: false,
+            has_local_release: false,
             streak_began: None,
             offered_permits: Vec::new(),
             status: LockStatus::default(),
@@ -471,6 +474,15 @@ impl LocalQueue {
         // A head on other connections may itself be that waiter, if its join overtook the holder's
         // release.
         self.head_holds_lock || self.head.client == holder
+    }
+
+    pub(super) fn on_released_locally(&mut self) {
+        self.has_local_release = true;
+    }
+
+    /// Whether the head's wake-up came from a release in this process, and not from a master.
+    pub(crate) fn take_local_release(&mut self) -> bool {
+        mem::take(&mut self.has_local_release)
     }
 
     /// Records that a release by this process has woken another.

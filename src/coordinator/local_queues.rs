@@ -202,6 +202,7 @@ impl LocalQueues {
     /// Wakes local waiters after this process has released a lock whose holder was in no local
     /// queue, such as a read lock.
     pub(crate) fn on_released(&self, key: &[u8]) {
+        self.with_queue(key, LocalQueue::on_released_locally);
         self.notify(key, |_| true, |source| source == WakeSource::Backoff);
     }
 

@@ -9,7 +9,7 @@
 //! | is far, or a little slow | stay | stay |
 //! | has become much slower than a quorum | leave | stay, because a busy client can measure that wrongly |
 //! | is late | leave after the short timeout | leave after 400 ms, or after 2 s if the others are no quorum |
-//! | refuses writes | leave | leave when it refuses their join |
+//! | refuses writes | leave | leave |
 //!
 //! Clients can still disagree. For example, a new client takes a slow master for a distant one. So
 //! a waiter that keeps being passed over joins the queues of all masters (`waiting/passed_over.rs`).
@@ -69,8 +69,10 @@ impl QueueServers<'_> {
             });
             lead(usable, key)
         };
-        let master = first_without(&|server| !keeps_order && self.is_sick(server))
-            .or_else(|| first_without(&|_| false))?;
+        let master = first_without(&|server| {
+            server.refuses_writes || !keeps_order && self.has_become_slow(server)
+        })
+        .or_else(|| first_without(&|_| false))?;
         let server = self.servers[master].as_ref()?;
         let second = (keeps_order && self.is_slow(server))
             .then(|| first_without(&|other| other.refuses_writes || self.is_slow(other)));
@@ -88,9 +90,8 @@ impl QueueServers<'_> {
         })
     }
 
-    fn is_sick(&self, server: &QueueServer) -> bool {
-        let has_slowed = is_much_slower(server, server.shortest_round_trip);
-        server.refuses_writes || has_slowed && self.is_slow(server)
+    fn has_become_slow(&self, server: &QueueServer) -> bool {
+        is_much_slower(server, server.shortest_round_trip) && self.is_slow(server)
     }
 
     /// Whether the server is much slower than a quorum.

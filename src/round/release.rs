@@ -86,7 +86,9 @@ impl Claim {
             }
             // This process may still be in the semaphore's queue. It would offer the permit to
             // itself, and fail again at once.
-            (None, Some(Refusal::NoQuorum)) => permits::parse_key(&self.key).is_none(),
+            (None, Some(Refusal::NoQuorum)) => {
+                permits::parse_key(&self.key).is_none() && !keeps_order()
+            }
             // The holder wakes the waiters. But a refused read lock may have been the last key on a
             // master.
             (None, Some(Refusal::Taken)) => self.token().is_shared() && !keeps_order(),

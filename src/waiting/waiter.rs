@@ -200,8 +200,8 @@ impl<'a> Waiter<'a> {
     ///
     /// - `Woken`: a notification says that the lock may be free.
     /// - `Slept`: the duration `sleep` has passed. A process with very many waiters sleeps longer.
-    /// - `Done`: the process should join again, because the queue's master hangs or a preferred
-    ///   master has answered after all. Also returned at once if `sleep` is zero.
+    /// - `Done`: the process should join again, because the queue's master hangs a preferred
+    ///   master has answered after all, or a reader of this process has left. Also returned at once if `sleep` is zero.
     async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
         if sleep.is_zero() {
             return StepResult::Done;
@@ -211,9 +211,21 @@ impl<'a> Waiter<'a> {
         tokio::select! {
             biased;
             woken = timeout(longest, place.woken()) => {
-                woken.map_or(StepResult::Slept(sleep), |()| StepResult::Woken)
+                woken.map_or(StepResult::Slept(sleep), |()| self.wake_up(place))
             }
             () = self.joiner.until_rejoin_is_due(place) => StepResult::Done,
+        }
+    }
+
+    /// A release in this process is not this waiter's turn if another process is ahead. An attempt
+    /// would follow right behind that release, and always win. So the waiter joins again.
+    fn wake_up(&self, place: &Place) -> StepResult {
+        let is_local = place.with_queue(LocalQueue::take_local_release) == Some(true);
+        let is_lock = !matches!(self.joiner.access, Access::OneOf(_));
+        if is_local && is_lock && self.is_behind == Some(true) {
+            StepResult::Done
+        } else {
+            StepResult::Woken
         }
     }
 

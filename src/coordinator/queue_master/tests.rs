@@ -60,7 +60,7 @@ fn p3_waiters_leave_a_master_only_for_a_reason_that_the_others_see_too() {
         (server(1, 200), near, 1, (0, Some(1))),
         (server(1, 200), far, 0, (0, None)),
         (server(1, 200), server(1, 200), 0, (0, None)),
-        (refusing, near, 1, (0, None)),
+        (refusing, near, 1, (1, None)),
         (refusing, refusing, 0, (0, None)),
         (silent(0), near, 1, (0, None)),
         (silent(350), near, 1, (0, None)),

@@ -296,7 +296,10 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     let lost_connections = [3719, 6229];
     // A job's commit is lost, and its request gives up.
     let lost_commits = [180];
+    // A distant fair request meets two masters that refuse writes, and processes both read and write.
+    let sick_minorities = [605, 905, 917];
     let seeds = (0..150)
+        .chain(sick_minorities)
         .chain(lost_commits)
         .chain(lost_connections)
         .chain(long_ties)

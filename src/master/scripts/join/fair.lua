@@ -6,11 +6,14 @@ local reaction_time, sent_at = tonumber(ARGV[6]), tonumber(ARGV[7] or '')
 local time = redis.call('TIME')
 local millis = time[1] * 1000 + math.floor(time[2] / 1000)
 
+-- For how many milliseconds this join was held up. A very long time means that the client's estimate
+-- is ahead, or that this clock was set.
+local held_up = sent_at and (millis - sent_at) % 2 ^ 32 or 0
+held_up = held_up < 10 * interval and held_up or 0
+
 -- The score of the process's earliest request. A join that was held up must not move it back.
 local function arrival()
-  local held_up = sent_at and (millis - sent_at) % 2 ^ 32 or 0
-  -- A longer time means that the client's estimate is ahead, or that this clock was set.
-  local began = millis - waited - (held_up < 10 * interval and held_up or 0)
+  local began = millis - waited - held_up
   -- The requests of a burst arrive together, but others take an unchanged score for a process that
   -- has stopped. So the score's microseconds count down, and repeat only after 16 s.
   return began * 1000 + 999 - math.floor(millis / 16) % 1000
@@ -65,7 +68,12 @@ end
 
 local is_late = token == false and score < 0 and millis + score > reaction_time
 if first and first ~= holder and (is_late or score == stale_score) then
-  pass_unresponsive()
+  if held_up < reaction_time then
+    pass_unresponsive()
+  elseif first ~= process then
+    -- The server has stalled, so the first process gets its time to react again.
+    call(first, score)
+  end
 end
 first, score = drop_gone(first_or_own())
 if not first then

@@ -92,24 +92,36 @@ fn p3_fair_requests_keep_their_order_with_distant_masters() {
     }
 }
 
+fn assert_order_through_stall(processes: usize, begins: u64, length: u64) {
+    println!("{processes} processes, {length} ms from {begins} ms");
+    play(1, async move |world| {
+        let stall = async {
+            for (time, health) in [(begins, Health::Stalled), (length, Health::Up)] {
+                sleep(ms(time)).await;
+                world.set_health(0, health);
+            }
+        };
+        tokio::join!(biased; stall, assert_order_behind_holder(world, processes, ms(0)));
+    });
+}
+
 /// The stall covers some of the requests, or the release, or some of the hand-overs.
 #[test]
 fn p3_fair_requests_keep_their_order_through_a_stall_of_the_only_server() {
     for processes in [1, 2, 8] {
         for length in [300, 1_500] {
             for begins in [100, 450, 800, 1_300, 1_900, 2_050, 2_100] {
-                println!("{processes} processes, {length} ms from {begins} ms");
-                play(1, async move |world| {
-                    let stall = async {
-                        for (time, health) in [(begins, Health::Stalled), (length, Health::Up)] {
-                            sleep(ms(time)).await;
-                            world.set_health(0, health);
-                        }
-                    };
-                    tokio::join!(biased; stall, assert_order_behind_holder(world, processes, ms(0)));
-                });
+                assert_order_through_stall(processes, begins, length);
             }
         }
+    }
+}
+
+/// Another waiter polls during the first hand-over, and sees that the first must act next.
+#[test]
+fn p3_a_stall_does_not_count_against_a_woken_waiters_time_to_react() {
+    for begins in 2_020..2_070 {
+        assert_order_through_stall(8, begins, 1_500);
     }
 }
 

@@ -88,6 +88,19 @@ fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
     }
 }
 
+/// A reader's release wakes the writer in its own process too.
+#[test]
+fn p3_a_process_that_reads_and_writes_in_turn_does_not_keep_the_lock() {
+    let plan = Plan {
+        clients: 4,
+        tasks: 2,
+        section: ms(10),
+        ..Plan::of(Load::ReadWrite)
+    };
+    let longest = run(&plan).longest_wait();
+    assert!(longest <= ms(500), "{longest:?}");
+}
+
 /// The reply that says that the release has woken another process comes after the next request.
 #[test]
 fn p3_a_process_with_long_sections_does_not_keep_a_lock_whose_queue_is_on_a_slow_master() {
