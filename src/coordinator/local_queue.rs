@@ -53,7 +53,7 @@ pub(crate) struct LocalQueue {
     wake_source: WakeSource,
     /// Another process may be waiting for the lock, or this process is in a master's queue.
     others_may_wait: bool,
-    /// Since this queue began, another process has had the lock or waited for it.
+    /// Another process has lately had the lock, or waited for it.
     has_met_others: bool,
     /// A task of this process has released a read lock since the head last woke.
     has_local_release: bool,
@@ -181,7 +181,7 @@ impl LocalQueue {
             overdue_at: Instant::now() + POLL_INTERVAL,
             wake_source: WakeSource::NotJoined,
             others_may_wait,
-            has_met_others: false,
+            has_met_others: others_may_wait,
             has_local_release: false,
             streak_began: None,
             offered_permits: Vec::new(),
@@ -249,6 +249,8 @@ impl LocalQueue {
 
     /// Records that the head is about to join a master's queue.
     pub(crate) fn begin_join(&mut self, wake_source: WakeSource) {
+        // The reply to a task's first join shows whether others still wait.
+        self.has_met_others &= self.wake_source != WakeSource::NotJoined;
         self.wake_source = wake_source;
         self.others_may_wait = true;
         self.debug_assert_invariants();
@@ -454,14 +456,12 @@ impl LocalQueue {
             return false;
         };
         let is_usable = number < permits;
-        if !is_usable {
-            // The caller passes the offer on, which takes this process out of the master's queue.
-            // So the head must join again.
-            self.wake_head();
-        } else if !self.offered_permits.contains(&number) {
+        if is_usable && !self.offered_permits.contains(&number) {
             self.offered_permits.push(number);
-            self.wake_head();
         }
+        // The caller passes an unusable offer on, which takes this process out of the master's
+        // queue. So the head must join again.
+        self.wake_head();
         self.debug_assert_invariants();
         is_usable
     }

@@ -161,7 +161,7 @@ impl<'a> Waiter<'a> {
                     place.woken().now_or_never();
                     StepResult::Done
                 }
-                Step::Join(plan) => Box::pin(self.joiner.join(place, plan)).await,
+                Step::Join(plan) => Box::pin(self.join(place, plan)).await,
                 Step::Sleep(longest) => self.sleep(place, longest).await,
                 Step::SleepUntilPoll { longest, polls } => {
                     let backoff = progress.limits.jittered_backoff(polls);
@@ -175,6 +175,15 @@ impl<'a> Waiter<'a> {
                     Box::pin(self.read_other_masters(place, refusers)).await
                 }
             };
+        }
+    }
+
+    /// A turn in another master's queue would be over before a slow master has answered the join.
+    async fn join(&mut self, place: &Place, plan: JoinPlan) -> StepResult {
+        tokio::select! {
+            biased;
+            result = self.joiner.join(place, plan) => result,
+            () = place.woken(), if plan.joins_all => self.wake_up(place),
         }
     }
 
