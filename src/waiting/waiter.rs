@@ -143,6 +143,10 @@ impl<'a> Waiter<'a> {
             if context.is_fair && !context.has_tried && progress.limits.has_attempt_limit() {
                 return Trigger::Retry;
             }
+            // Any step may take a distant master's round trip, and no later task may pass meanwhile.
+            if context.is_fair && place.is_head() {
+                place.with_queue(|queue| queue.confirm_head_is_active(POLL_INTERVAL));
+            }
             result = match self.state.step(self.joiner.access, result, context) {
                 Step::Try(trigger) => return trigger,
                 // A request with limited attempts must use them up even if its turn never comes.

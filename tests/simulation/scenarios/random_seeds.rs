@@ -296,9 +296,9 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     let lost_connections = [3719, 6229];
     // A job's commit is lost, and its request gives up.
     let lost_commits = [180];
-    // A distant fair request meets two masters that refuse writes, processes both read and write,
-    // permits are offered during a slow join, and a holder hears of waiters only after its release.
-    let sick_minorities = [605, 905, 917, 1661, 1841];
+    // A fair request reads distant masters, or meets two that refuse writes. Processes both read and
+    // write. Permits are offered during a slow join. A holder hears of waiters after its release.
+    let sick_minorities = [433, 605, 905, 917, 1661, 1841];
     let seeds = (0..150)
         .chain(sick_minorities)
         .chain(lost_commits)
