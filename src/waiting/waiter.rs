@@ -213,8 +213,9 @@ impl<'a> Waiter<'a> {
     ///
     /// - `Woken`: a notification says that the lock may be free.
     /// - `Slept`: the duration `sleep` has passed. A process with very many waiters sleeps longer.
-    /// - `Done`: the process should join again, because the queue's master hangs a preferred
-    ///   master has answered after all, or a reader of this process has left. Also returned at once if `sleep` is zero.
+    /// - `Done`: the process should join again, because the queue's master hangs, a preferred
+    ///   master has answered after all, or a reader of this process has left. Also returned at once
+    ///   if `sleep` is zero.
     async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
         if sleep.is_zero() {
             return StepResult::Done;
