@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::steps::{JoinPlan, StepResult};
+use super::steps::{JoinPlan, OTHER_MASTERS_READ_INTERVAL, StepResult};
 use super::{Access, Place};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{LocalQueue, WakeSource};
@@ -74,6 +74,8 @@ pub(super) struct Joiner<'a> {
     /// Rate-limits the waiter's requests for such reports. Each request moves this time forward by
     /// `TRACKING_INTERVAL`. The waiter sleeps while the time is more than `TRACKING_BURST` ahead.
     next_tracking: Instant,
+    /// When a quorum last reported a holder that wakes nobody.
+    key_confirmed_at: Option<Instant>,
 }
 
 impl<'a> Joiner<'a> {
@@ -90,7 +92,14 @@ impl<'a> Joiner<'a> {
             first_queued_at: None,
             tracking_master: None,
             next_tracking: now,
+            key_confirmed_at: None,
         }
+    }
+
+    /// Whether a quorum has lately reported a holder that wakes nobody.
+    pub(super) fn is_key_confirmed(&self) -> bool {
+        self.key_confirmed_at
+            .is_some_and(|at| at.elapsed() < OTHER_MASTERS_READ_INTERVAL)
     }
 
     /// Joins the queue on the first of the plan's masters that answers, in the order that all
@@ -144,7 +153,10 @@ impl<'a> Joiner<'a> {
             if keeps_order && reply.advice().is_some() && plan.candidates == masters.every() {
                 self.leave_obsolete(place, joined, true);
             }
-            match merge_advice(reply.advice(), other_replies, choice.timeout).await {
+            match self
+                .merge_advice(reply.advice(), other_replies, choice.timeout)
+                .await
+            {
                 // The joins of earlier requests may have been held up too, and have run after this.
                 Some(Advice::Free) if !is_on_time => {
                     self.min_timeout = 2 * reply.elapsed();
@@ -221,6 +233,38 @@ impl<'a> Joiner<'a> {
             self.send(master, action, self.key.clone())
         };
         (others, others.iter().map(join).collect())
+    }
+
+    /// Returns the advice of the waiter's own master. Only if that master's key may be a leftover do
+    /// the `others` count: they know whether the lock is free, and when a minimum hold ends.
+    async fn merge_advice(
+        &mut self,
+        mut own: Option<Advice>,
+        others: Vec<Replies>,
+        limit: Duration,
+    ) -> Option<Advice> {
+        let mut confirmations = 1;
+        for mut other in others {
+            if let Some(Advice::NoWakeUp { sleep_millis, .. }) = &mut own {
+                let left = limit.saturating_sub(other.elapsed());
+                other.await_replies(left, |_| true).await;
+                match other.advice() {
+                    Some(Advice::Free) => own = Some(Advice::Free),
+                    Some(Advice::Sleep(sleep)) => {
+                        *sleep_millis = (*sleep_millis).min(sleep.as_millis() as u32);
+                    }
+                    Some(Advice::NoWakeUp { .. }) => {
+                        confirmations += 1;
+                        if self.masters.settings.quorum.is_met_by(confirmations) {
+                            self.key_confirmed_at = Some(Instant::now());
+                        }
+                    }
+                    _ => {}
+                }
+            }
+            other.settle_in_background();
+        }
+        own
     }
 
     /// Waits for a late reply to a join, for as long as the choice allows.
@@ -352,30 +396,6 @@ impl<'a> Joiner<'a> {
         let command = Command::new(action, key, Token::none(self.access == Access::Shared));
         Replies::send_to(MasterSet::only(master), self.masters, &command)
     }
-}
-
-/// Returns the advice of the waiter's own master. Only if that master's key may be a leftover do the
-/// `others` count: they know whether the lock is free, and when a minimum hold ends.
-async fn merge_advice(
-    mut own: Option<Advice>,
-    others: Vec<Replies>,
-    limit: Duration,
-) -> Option<Advice> {
-    for mut other in others {
-        if let Some(Advice::NoWakeUp { sleep_millis, .. }) = &mut own {
-            let left = limit.saturating_sub(other.elapsed());
-            other.await_replies(left, |_| true).await;
-            match other.advice() {
-                Some(Advice::Free) => own = Some(Advice::Free),
-                Some(Advice::Sleep(sleep)) => {
-                    *sleep_millis = (*sleep_millis).min(sleep.as_millis() as u32);
-                }
-                _ => {}
-            }
-        }
-        other.settle_in_background();
-    }
-    own
 }
 
 /// Waits for the reply to a join that has timed out. Returns how long the join took, if the master

@@ -56,9 +56,11 @@ impl Turns {
         self.is_passed_over(waited) && !self.has_joined_all
     }
 
-    /// Records a join, and returns whether it goes to all masters.
-    pub(super) fn begin_join(&mut self, waited: Duration) -> bool {
-        self.has_joined_all = self.suspects_leftover || self.is_passed_over(waited);
+    /// Records a join, and returns whether it goes to all masters. A key that a quorum has just
+    /// confirmed is no leftover.
+    pub(super) fn begin_join(&mut self, waited: Duration, is_key_confirmed: bool) -> bool {
+        let may_be_leftover = self.suspects_leftover && !is_key_confirmed;
+        self.has_joined_all = may_be_leftover || self.is_passed_over(waited);
         self.has_joined_all
     }
 
@@ -101,7 +103,7 @@ mod tests {
                 for advice in replies {
                     turns.record_advice(*advice, true, is_fair);
                 }
-                turns.begin_join(waited)
+                turns.begin_join(waited, false)
             });
             assert_eq!(joins_all, expected, "{replies:?} in {waited:?}");
         }

@@ -29,7 +29,7 @@ const MAX_FALSE_ALARMS: u32 = 3;
 ///
 /// The waiter needs these reads because its own master can be misleading. A dead client may have
 /// left its key there, while the lock is free on a quorum of the other masters.
-const OTHER_MASTERS_READ_INTERVAL: Duration =
+pub(super) const OTHER_MASTERS_READ_INTERVAL: Duration =
     POLL_INTERVAL.saturating_add(POLL_INTERVAL.checked_div(2).unwrap());
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -127,6 +127,8 @@ pub(super) struct StepContext {
     pub(super) has_tried: bool,
     /// The request is served in order of arrival (`fair.rs`).
     pub(super) is_fair: bool,
+    /// A quorum has reported a holder that wakes nobody, within [`OTHER_MASTERS_READ_INTERVAL`].
+    pub(super) is_key_confirmed: bool,
 }
 
 /// What one request has learned while it waits.
@@ -444,7 +446,9 @@ impl WaiterState {
         let silent = self.process_ahead.take_if(|(_, at)| *at <= context.waited);
         Step::Join(JoinPlan {
             has_missed_turn: self.turns.has_missed_one(),
-            joins_all: self.turns.begin_join(context.waited),
+            joins_all: self
+                .turns
+                .begin_join(context.waited, context.is_key_confirmed),
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),
             tracked_permit: self.tracked_permit,

@@ -135,6 +135,7 @@ impl<'a> Waiter<'a> {
                 tries_at_polls: progress.limits.has_attempt_limit() && !progress.limits.is_paced,
                 has_tried: progress.attempts() > 0,
                 is_fair: progress.limits.is_fair,
+                is_key_confirmed: self.joiner.is_key_confirmed(),
             };
             if context.is_fair && matches!(result, StepResult::NoQueue) {
                 fair::warn_if_unordered(self.joiner.masters);
