@@ -299,11 +299,21 @@ pub async fn without_scripts(lock: Lock) -> String {
     let Ok(client) = Client::start(lock, &server.url()).await else {
         return "`connect` fails".into();
     };
-    assert!(client.attempt("job", TTLS[0]).await.unwrap());
-    match server.get("job").await {
-        Some(_) => "releases fail".into(),
-        None => "locks work".into(),
-    }
+    let outcome = async |key| {
+        let is_granted = client.attempt(key, TTLS[0]).await.unwrap();
+        match (is_granted, server.get(key).await) {
+            // There is no other client, so this key is the attempt's own.
+            (_, Some(_)) => "releases fail",
+            (true, None) => "locks work",
+            (false, None) => "reported as busy",
+        }
+    };
+    let usual = outcome("job").await;
+    // rslock gives up on a reply after 500 ms. It then fails to release that attempt's key, and takes
+    // the key for another holder's. A busy machine can cause that, and the cell must not change.
+    server.run("CLIENT PAUSE 700 WRITE").await;
+    assert_eq!(outcome("late").await, usual, "{lock:?}");
+    usual.into()
 }
 
 /// Two clients with this lock and two hand-written ones take turns.
