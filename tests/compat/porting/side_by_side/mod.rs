@@ -9,10 +9,11 @@
 mod client;
 mod situations;
 
+use std::thread::{self, JoinHandle};
+
 use futures::FutureExt;
-use futures::future::{join_all, try_join_all};
-use tokio::runtime::Handle;
-use tokio::task::spawn_blocking;
+use futures::future::join_all;
+use tokio::runtime::Runtime;
 
 use self::client::Lock;
 use self::situations::*;
@@ -129,14 +130,20 @@ async fn column(lock: Lock) -> Vec<(&'static str, String)> {
     rows.map(|(name, cell)| (name, cell.clone())).into()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_manuals_table_shows_what_each_lock_does() {
+/// Starting and killing a server blocks, so each column has a thread. It also has its own runtime, as
+/// a process would, so that its replies don't wait for the tasks of other columns.
+fn spawn_column(lock: Lock) -> JoinHandle<Vec<(&'static str, String)>> {
+    let thread = thread::Builder::new().name(format!("{lock:?}"));
+    let run = move || Runtime::new().unwrap().block_on(column(lock));
+    thread.spawn(run).unwrap()
+}
+
+#[test]
+fn the_manuals_table_shows_what_each_lock_does() {
     use Lock::*;
     let locks = [ByHand, Rslock, Guard, Section, BehindTrait, ByName, Lease];
-    // Starting and killing a server blocks, so each column has a thread.
-    let threads =
-        locks.map(|lock| spawn_blocking(move || Handle::current().block_on(column(lock))));
-    let mut columns = try_join_all(threads).await.unwrap();
+    let columns = locks.map(spawn_column).map(JoinHandle::join);
+    let mut columns = Vec::from(columns.map(Result::unwrap));
     // The table has one column for all shapes of the port. A lease differs only in that it has no
     // end, but the first extension of the longest TTL comes too late for this test.
     for (same, lock) in columns.split_off(4).iter().zip(&locks[4..]) {

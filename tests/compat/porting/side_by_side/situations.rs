@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use futures::future::{OptionFuture, join_all};
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep};
 
 use super::client::{Client, Lock, TTLS};
@@ -24,15 +24,13 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 const CALLERS_WAIT: Duration = Duration::from_secs(5);
 
-/// Returns once no other server is starting. The test starts over a hundred at once, and under that
-/// load rslock takes a late reply for a busy lock.
+/// Starts one server at a time, which also spreads the situations' clients and restarts. The test has
+/// over a hundred servers. If all began at once, they would delay each other's replies, and rslock
+/// takes a reply that is 500 ms late for a busy lock.
 async fn start_server() -> Server {
-    static STARTING: AtomicUsize = AtomicUsize::new(0);
-    STARTING.fetch_add(1, SeqCst);
-    let server = Server::start().await;
-    STARTING.fetch_sub(1, SeqCst);
-    eventually("all servers run", async || STARTING.load(SeqCst) == 0).await;
-    server
+    static STARTING: Mutex<()> = Mutex::const_new(());
+    let _turn = STARTING.lock().await;
+    Server::start().await
 }
 
 /// Each TTL has a lock of its own.
@@ -177,6 +175,12 @@ async fn replica_of(primary: &Server) -> Server {
     primary.run("CONFIG SET repl-diskless-sync-delay 0").await;
     let replica = start_server().await;
     replica.follow(primary).await;
+    // The primary refuses `SAVE` until it has noticed the end of the process that sent the snapshot.
+    let is_idle = async || {
+        let in_progress = primary.info("persistence", "rdb_bgsave_in_progress").await;
+        in_progress.as_deref() == Some("0")
+    };
+    eventually("the primary has ended its snapshot", is_idle).await;
     replica
 }
 
