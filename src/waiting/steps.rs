@@ -127,6 +127,8 @@ pub(super) struct StepContext {
     pub(super) has_tried: bool,
     /// The request is served in order of arrival (`fair.rs`).
     pub(super) is_fair: bool,
+    /// The last reply to a join said that another process is first.
+    pub(super) is_behind: bool,
     /// A quorum has reported a holder that wakes nobody, within [`OTHER_MASTERS_READ_INTERVAL`].
     pub(super) is_key_confirmed: bool,
 }
@@ -324,6 +326,10 @@ impl WaiterState {
                 if sleep < POLL_INTERVAL && context.waited < self.next_poll =>
             {
                 Step::AwaitTurn
+            }
+            // A fair request could not use a free lock out of turn, so it does not look for one.
+            StepResult::Slept(_) if context.is_fair && context.is_behind => {
+                self.start_next_poll(context)
             }
             StepResult::Slept(_) => match self.refusers {
                 Some(refusers) if self.read_other_masters_at <= context.waited => {

@@ -135,6 +135,7 @@ impl<'a> Waiter<'a> {
                 tries_at_polls: progress.limits.has_attempt_limit() && !progress.limits.is_paced,
                 has_tried: progress.attempts() > 0,
                 is_fair: progress.limits.is_fair,
+                is_behind: self.is_behind == Some(true),
                 is_key_confirmed: self.joiner.is_key_confirmed(),
             };
             if context.is_fair && matches!(result, StepResult::NoQueue) {
@@ -176,9 +177,12 @@ impl<'a> Waiter<'a> {
                     self.back_off(place, progress).await;
                     StepResult::BackedOff
                 }
-                Step::ReadOtherMasters(refusers) => {
-                    Box::pin(self.read_other_masters(place, refusers)).await
-                }
+                // A waiter that finished a slow read first could lose its turn.
+                Step::ReadOtherMasters(refusers) => tokio::select! {
+                    biased;
+                    () = place.woken() => self.wake_up(place),
+                    result = Box::pin(self.read_other_masters(place, refusers)) => result,
+                },
             };
         }
     }
