@@ -201,6 +201,7 @@ impl Request {
     /// order. [P3] has the limits, and says when other requests can overtake.
     ///
     /// A fair request takes one more round trip, to that master, and each hand-over waits for it.
+    /// So if that master slows down, a long queue can outlast the default [`wait`](Self::wait).
     /// The order needs scripts and pub/sub. Without them, the first fair request logs a warning.
     ///
     /// `fair` has no effect on a request that does not wait, such as one with

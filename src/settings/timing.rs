@@ -416,8 +416,11 @@ mod tests {
     }
 
     #[test]
-    fn the_scripts_know_the_poll_interval() {
-        let line = format!("local POLL_INTERVAL = {}\n", POLL_INTERVAL.as_millis());
-        assert!(include_str!("../master/scripts/format/queue.lua").contains(&line));
+    fn the_scripts_have_the_same_times() {
+        let line = |name, time: Duration| format!("local {name} = {}\n", time.as_millis());
+        let queue = include_str!("../master/scripts/format/queue.lua");
+        assert!(queue.contains(&line("POLL_INTERVAL", POLL_INTERVAL)));
+        let fair = include_str!("../master/scripts/join/fair.lua");
+        assert!(fair.contains(&line("SCHEDULING_DELAY", SCHEDULING_DELAY)));
     }
 }

@@ -3,6 +3,8 @@
 -- time when the join was sent, in milliseconds modulo 2^32.
 -- Unless it is nil, the reply is a pair: this server's time in milliseconds, and what base.lua lists.
 local reaction_time, sent_at = tonumber(ARGV[6]), tonumber(ARGV[7] or '')
+-- What a busy machine may add to any round trip, in milliseconds (src/settings/timing.rs).
+local SCHEDULING_DELAY = 10
 local time = redis.call('TIME')
 local millis = time[1] * 1000 + math.floor(time[2] / 1000)
 
@@ -19,11 +21,14 @@ local function arrival()
   return began * 1000 + 999 - math.floor(millis / 16) % 1000
 end
 
--- Wakes a process, or drops it if it is gone. Its score becomes minus the time in milliseconds, so
--- that even a request with a short wait can tell for how long the process has not reacted.
-local function call(member, score)
-  if redis.call('PUBLISH', member, score > 0 and 'free:' .. lock or '') > 0 then
-    set_score(member, -millis)
+-- A called process's score is minus the time in milliseconds, so that even a request with a short
+-- wait can tell for how long it has not reacted. The score is odd if the call was a repeated one.
+local called = millis % 2 - millis
+
+-- Wakes a process, or drops it if it is gone.
+local function call(member, score, is_repeated)
+  if redis.call('PUBLISH', member, (score > 0 or is_repeated) and 'free:' .. lock or '') > 0 then
+    set_score(member, is_repeated and called - 1 or called)
   else
     redis.call('ZREM', queue, member)
   end
@@ -68,11 +73,13 @@ end
 
 local is_late = token == false and score < 0 and millis + score > reaction_time
 if first and first ~= holder and (is_late or score == stale_score) then
-  if held_up < reaction_time then
+  -- After a stall, the first process gets its time to react again. A join that was sent near the end
+  -- of the stall is held up only a little, but on a slow server all joins are. So that counts once.
+  local was_repeated = was_called(score) and score % 2 == 1
+  if held_up < (was_repeated and reaction_time or SCHEDULING_DELAY) then
     pass_unresponsive()
   elseif first ~= process then
-    -- The server has stalled, so the first process gets its time to react again.
-    call(first, score)
+    call(first, score, true)
   end
 end
 first, score = drop_gone(first_or_own())
@@ -82,6 +89,6 @@ elseif is_available and first == process then
   return {millis, 0}
 elseif token == false and score > 0 then
   call(first, score)
-  score = -millis
+  score = called
 end
 return {millis, advise(first, score, notify_holder(first))}

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{ROUND_TRIP, SETTLE, connect, delay_newest, hold, hold_plain, play};
 use crate::engine::clock::{ms, now};
-use crate::engine::network::Health;
+use crate::engine::network::{Flaw, Health};
 use crate::engine::world::World;
 
 #[test]
@@ -92,15 +92,17 @@ fn p3_fair_requests_keep_their_order_with_distant_masters() {
     }
 }
 
+async fn stall(world: &World, begins: u64, length: u64) {
+    for (time, health) in [(begins, Health::Stalled), (length, Health::Up)] {
+        sleep(ms(time)).await;
+        world.set_health(0, health);
+    }
+}
+
 fn assert_order_through_stall(processes: usize, begins: u64, length: u64) {
     println!("{processes} processes, {length} ms from {begins} ms");
     play(1, async move |world| {
-        let stall = async {
-            for (time, health) in [(begins, Health::Stalled), (length, Health::Up)] {
-                sleep(ms(time)).await;
-                world.set_health(0, health);
-            }
-        };
+        let stall = stall(world, begins, length);
         tokio::join!(biased; stall, assert_order_behind_holder(world, processes, ms(0)));
     });
 }
@@ -122,6 +124,97 @@ fn p3_fair_requests_keep_their_order_through_a_stall_of_the_only_server() {
 fn p3_a_stall_does_not_count_against_a_woken_waiters_time_to_react() {
     for begins in 2_020..2_070 {
         assert_order_through_stall(8, begins, 1_500);
+    }
+}
+
+/// Each process asks again as soon as it has released, so some poll during each hand-over. Returns the
+/// overtakings.
+async fn take_turns(processes: &[Redlock], section: Duration, turns: usize) -> Vec<String> {
+    // The first join on a master loads its script, and so reaches the queue a round trip later.
+    drop(processes[0].lock("a").fair().await.unwrap());
+    sleep(ms(300)).await;
+    let (ledger, mut tasks) = (Ledger::new(), JoinSet::new());
+    for (number, process) in processes.iter().cloned().enumerate() {
+        let ledger = ledger.clone();
+        tasks.spawn(async move {
+            for _ in 0..turns {
+                let request = process.lock("a");
+                ledger
+                    .clone()
+                    .request(number, request, Style::Guard, section)
+                    .await;
+            }
+        });
+        sleep(ms(150)).await;
+    }
+    tasks.join_all().await;
+    ledger.overtakings()
+}
+
+/// A wake-up can come while the first waiter reads the other masters.
+#[test]
+fn p3_fair_requests_keep_their_order_if_each_process_is_beside_another_master() {
+    for masters in [3, 5] {
+        for section in (10..400).step_by(40) {
+            play(masters, async move |world| {
+                let mut processes = Vec::new();
+                for home in (0..masters).cycle().take(5) {
+                    processes.push(connect_beside(world, home).await);
+                }
+                let overtakings = take_turns(&processes, ms(section), 4).await;
+                assert_eq!(overtakings, [""; 0], "{masters} masters, {section} ms");
+            });
+        }
+    }
+}
+
+/// Connects a client that is 250 ms from all masters but one.
+async fn connect_beside(world: &World, home: usize) -> Redlock {
+    let redlock = connect(world).await;
+    for (number, master) in world.masters.iter().enumerate() {
+        if number != home {
+            let connection = master.connections().pop().unwrap();
+            world.network().spoil(connection, Flaw::delayed(ms(122)));
+        }
+    }
+    redlock
+}
+
+/// A join that was sent late in the stall can run before the first waiter's attempt.
+#[test]
+fn p3_a_stall_of_any_length_keeps_the_order_on_a_near_or_distant_server() {
+    for (one_way, section, turns) in [(0, 5, 60), (125, 120, 3)] {
+        for length in [450, 800, 1_500] {
+            for begins in (2_000..2_700).step_by(69) {
+                println!("{one_way} ms away, {length} ms from {begins} ms");
+                play(1, async move |world| {
+                    world.delay(0, 0, ms(one_way));
+                    let processes = join_all((0..4).map(|_| connect(world))).await;
+                    let turns = take_turns(&processes, ms(section), turns);
+                    let ((), overtakings) =
+                        tokio::join!(biased; stall(world, begins, length), turns);
+                    assert_eq!(overtakings, [""; 0]);
+                });
+            }
+        }
+    }
+}
+
+/// Each join is held up, as by the end of a stall.
+#[test]
+fn p3_a_slow_server_still_drops_a_first_waiter_that_does_not_react() {
+    for one_way in [20, 100] {
+        play(1, async move |world| {
+            let held = hold_plain(world).await;
+            let mut silent = connect(world).await.lock("a").fair().into_future();
+            timeout(SETTLE, &mut silent).await.unwrap_err();
+            let waiter = tokio::spawn(connect(world).await.lock("a").fair().into_future());
+            sleep(SETTLE).await;
+            world.delay(0, 0, ms(one_way));
+            drop(held);
+            let served = timeout(ms(4_000), waiter).await;
+            served.unwrap().unwrap().unwrap();
+        });
     }
 }
 
