@@ -10,6 +10,9 @@
 //! to be first among the tasks of its process. An [`Advice`] is the reply of the queue's master to a
 //! join: the lock is free, or the waiter should sleep.
 
+#[cfg(test)]
+mod tests;
+
 use std::mem;
 use std::time::Duration;
 
@@ -223,7 +226,14 @@ impl WaiterState {
         };
         match result {
             // The processes in another queue would not wait for a slow master to confirm this turn.
-            StepResult::Woken if self.turns.may_be_elsewhere() => Step::Try(Trigger::Retry),
+            StepResult::Woken if self.all_masters.len() > 1 && self.turns.may_be_elsewhere() => {
+                Step::Try(Trigger::Retry)
+            }
+            // The first fair waiter would lose its turn in a backoff. So if its attempt has found no
+            // quorum, as in a stall, it joins once more.
+            StepResult::Begin if context.is_fair && self.false_alarms == 1 => {
+                self.begin(Some(self.all_masters), context)
+            }
             // Like a waiter for a permit, a fair one stays in its queue, and checks each wake-up.
             StepResult::Begin | StepResult::Woken if context.is_fair => {
                 self.step_for_permit(1, result, context)
@@ -316,7 +326,10 @@ impl WaiterState {
             StepResult::NoQueue if self.turn == Turn::MustJoin || !context.has_tried => {
                 Step::Try(Trigger::Retry)
             }
-            StepResult::NoQueue => self.choose_backoff(),
+            StepResult::NoQueue => {
+                self.false_alarms = 0;
+                self.choose_backoff()
+            }
             StepResult::Slept(_) if context.tries_at_polls => Step::Try(Trigger::Retry),
             // After a short sleep, just join again. But once the poll interval is over, go on to
             // the next arm, which may read the other masters. The interval is measured across
@@ -482,41 +495,5 @@ impl WaiterState {
             self.next_key_check = waited + POLL_INTERVAL;
         }
         is_due
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn p3_a_waiter_backs_off_after_three_false_alarms() {
-        let mut state = WaiterState::new(MasterSet::first(3));
-        let free = StepResult::Advised(Advice::Free, true);
-        let steps =
-            [free; 4].map(|free| state.step(Access::Exclusive, free, StepContext::default()));
-        let retry = Step::Try(Trigger::Retry);
-        assert_eq!(steps, [retry, retry, retry, Step::BackOff]);
-    }
-
-    #[test]
-    fn p3_a_process_is_silent_only_if_its_score_stays() {
-        let [first, second] = [1, 2].map(|score| Score::new(score).unwrap());
-        for (then, silent) in [(first, Some(first)), (second, None)] {
-            let behind = |score| StepResult::Advised(Advice::Behind(score), true);
-            let turn = StepResult::Turn(Turn::AlreadyHead);
-            let mut state = WaiterState::new(MasterSet::first(3));
-            let mut step = |result, millis| {
-                let waited = Duration::from_millis(millis);
-                let context = StepContext::default();
-                state.step(Access::Shared, result, StepContext { waited, ..context })
-            };
-            step(StepResult::Begin, 0);
-            step(behind(first), 0);
-            step(behind(then), 600);
-            assert!(
-                matches!(step(turn, 1_000), Step::Join(plan) if plan.unresponsive_score == silent)
-            );
-        }
     }
 }

@@ -31,8 +31,9 @@ local function leave(lock, queue, leaving, token, released)
     return false
   end
   -- A retried release names no process. If its owner was woken and is still first, that turn is
-  -- over all the same.
-  local has_had_turn = score < 0 and owns(first, released)
+  -- over all the same. But the release may be that of an attempt that timed out, so a process whose
+  -- score is in milliseconds stays: join/fair.lua drops it if it does not react.
+  local has_had_turn = score < -1e14 and owns(first, released)
   if first ~= leaving and not has_had_turn then
     local was_behind = redis.call('ZREM', queue, leaving) == 1
     -- While the lock is held, the first process is woken only so that it notifies a new holder. If

@@ -66,3 +66,27 @@ async fn a_release_wakes_the_first_live_process_once() {
     let message = finished(messages.next()).await.unwrap();
     assert_eq!(message.get_payload_bytes(), b"free:lock");
 }
+
+/// The release may be that of an attempt that timed out in a stall. Its process still waits.
+#[tokio::test]
+async fn p3_a_retried_release_keeps_the_place_of_a_process_that_a_fair_request_has_woken() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
+    let token = format!("{}{}", &OWN[10..], "1".repeat(32));
+    let nobody = "redquorum:000000000000";
+    for (score, count) in [("-1800000000000", 1), ("-1800000000000000", 0)] {
+        run(&mut c, &["ZADD", "queue", score, OWN]).await;
+        let release = [
+            "EVAL",
+            RELEASE_AND_WAKE,
+            "2",
+            "lock",
+            "queue",
+            &token,
+            nobody,
+        ];
+        run(&mut c, &release).await;
+        let left = run(&mut c, &["ZCARD", "queue"]).await;
+        assert_eq!(left, Value::Int(count), "{score}");
+    }
+}

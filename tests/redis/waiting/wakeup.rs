@@ -104,7 +104,7 @@ async fn a_retried_release_ends_the_turn_of_a_holder_that_has_no_key() {
     let waiter = spawn(call(Plain, &there));
     until_queued(&fleet, Plain, 1).await;
     let holder = &held.guards()[0].token()[..12];
-    let mark_as_woken = format!("ZADD {{Plain}}:queue -1 redquorum:{holder}");
+    let mark_as_woken = format!("ZADD {{Plain}}:queue -1800000000000000 redquorum:{holder}");
     fleet[0].run(&mark_as_woken).await;
     fleet[0].run("DEL Plain").await;
     drop(held);
