@@ -171,6 +171,7 @@ impl Process {
         let mut tick = pin!(async {
             // As after SIGCONT, the timers fire before the sockets are read.
             if !paused_for.is_zero() {
+                world.paused_at[client].set(now() - paused_for);
                 world.resumed_at[client].set(now());
                 advance(paused_for).await;
             }

@@ -45,6 +45,8 @@ pub(crate) struct World {
     pub(crate) ties: broadcast::Sender<Rc<Tie>>,
     /// What has happened to which client in this tick, for the fault injector.
     pub(crate) events: RefCell<Vec<(Event, usize)>>,
+    /// When each client's latest pause began. It is set when that pause ends.
+    pub(crate) paused_at: Vec<Cell<Duration>>,
     /// When each client's latest pause ended.
     pub(crate) resumed_at: Vec<Cell<Duration>>,
     /// Tells each client to shut down.
@@ -82,6 +84,7 @@ impl World {
             issued: broadcast::Sender::new(256),
             ties: broadcast::Sender::new(256),
             events: RefCell::default(),
+            paused_at: vec![Cell::default(); setting.clients],
             resumed_at: vec![Cell::default(); setting.clients],
             terminate: (0..setting.clients).map(|_| Notify::new()).collect(),
             sections: vec![Sections::default(); setting.clients],

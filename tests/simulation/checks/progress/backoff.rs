@@ -92,9 +92,14 @@ impl Policy {
 impl Pause {
     /// Whether quarantines ruled out a quorum in the attempt before it.
     fn met_quarantine(&self, view: View<'_>) -> bool {
-        let from = self.began.saturating_sub(view.timeout());
+        let View { world, client, .. } = view;
+        let mut from = self.began.saturating_sub(view.timeout());
+        // If the client was frozen in that attempt, some of the votes are from before.
+        if from < world.resumed_at[client].get() {
+            from = world.paused_at[client].get().saturating_sub(view.timeout());
+        }
         let votes = |master: &Master| view.span(master, from, self.began).worst.votes;
-        view.world.quorum(votes).is_none()
+        world.quorum(votes).is_none()
     }
 
     /// The earliest start of the read that ended this pause. A read goes on through attempts that

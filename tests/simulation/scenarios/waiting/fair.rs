@@ -213,7 +213,7 @@ fn p3_a_slow_server_still_drops_a_first_waiter_that_does_not_react() {
             world.delay(0, 0, ms(one_way));
             drop(held);
             let served = timeout(ms(4_000), waiter).await;
-            served.unwrap().unwrap().unwrap();
+            drop(served.unwrap().unwrap().unwrap());
         });
     }
 }
