@@ -162,7 +162,10 @@ impl<'a> Joiner<'a> {
                     self.min_timeout = 2 * reply.elapsed();
                     return StepResult::Done;
                 }
-                Some(advice) => {
+                Some(mut advice) => {
+                    if is_on_time && !matches!(self.access, Access::OneOf(_)) {
+                        advice = allow_for_round_trip(advice, reply.elapsed());
+                    }
                     return StepResult::Advised(advice, masters.all[master].tracks_keys());
                 }
                 None if has_answered => {}
@@ -395,6 +398,17 @@ impl<'a> Joiner<'a> {
     fn send(&self, master: usize, action: Action, key: Arc<[u8]>) -> Replies {
         let command = Command::new(action, key, Token::none(self.access == Access::Shared));
         Replies::send_to(MasterSet::only(master), self.masters, &command)
+    }
+}
+
+/// Shortens a sleep that ends with the lock's key. The master's reply has taken half a round trip,
+/// and the next command will take the other half.
+fn allow_for_round_trip(advice: Advice, round_trip: Duration) -> Advice {
+    match advice {
+        Advice::Sleep(sleep) if sleep < POLL_INTERVAL => sleep
+            .checked_sub(round_trip)
+            .map_or(Advice::Free, Advice::Sleep),
+        _ => advice,
     }
 }
 

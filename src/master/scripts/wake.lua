@@ -17,10 +17,6 @@ local function wake(lock, queue, leaving, again)
   end
 end
 
-local function owns(process, token)
-  return string.sub(token, -44, -33) == string.sub(process, -12)
-end
-
 -- Takes a process out of the queue when it has no lock to release: it gave up, or was notified too
 -- late.
 -- `token`: the lock's value; false if there is no key, nil if it is no string. `released`: the
@@ -33,14 +29,18 @@ local function leave(lock, queue, leaving, token, released)
   -- A retried release names no process. If its owner was woken and is still first, that turn is
   -- over all the same. But the release may be that of an attempt that timed out, so a process whose
   -- score is in milliseconds stays: join/fair.lua drops it if it does not react.
-  local has_had_turn = score < -1e14 and owns(first, released)
+  local has_had_turn = score < -1e14 and first == owner_of(released)
   if first ~= leaving and not has_had_turn then
     local was_behind = redis.call('ZREM', queue, leaving) == 1
     -- While the lock is held, the first process is woken only so that it notifies a new holder. If
     -- the holder is this process, the two would notify each other without end.
-    local is_holder = token and owns(leaving, token)
+    local is_needless = was_behind and token ~= false
+    if token and leaving == owner_of(token) then
+      -- But the first process must learn when a minimum hold ends.
+      is_needless = not is_min_hold(token)
+    end
     -- Waking the first process twice would cost it its place.
-    if score < 0 or is_holder or was_behind and token ~= false then
+    if score < 0 or is_needless then
       return false
     end
   end

@@ -46,9 +46,8 @@ scripts! {
     SUBSTITUTES: "substitutes";
 }
 
-/// The scripts that each connection loads. `FAIR_JOIN` is sent only when a server says that it lacks
-/// it, because few programs need it.
-pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 9] = [
+/// The scripts that each connection loads.
+pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 10] = [
     &READ,
     &TAKE_FENCED,
     &TAKE_SHARED,
@@ -57,6 +56,7 @@ pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 9] = [
     &RELEASE_SHARED,
     &RELEASE_PERMIT,
     &JOIN,
+    &FAIR_JOIN,
     &JOIN_SEMAPHORE,
 ];
 

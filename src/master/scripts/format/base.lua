@@ -4,6 +4,16 @@
 -- A longer string is no lock of any library.
 local LONGEST_VALUE = 256
 
+local function is_min_hold(text)
+  return string.sub(text, -5) == '-kept'
+end
+
+-- The process that wrote a token, or left it as a minimum hold.
+local function owner_of(token)
+  local suffix = is_min_hold(token) and 5 or 0
+  return 'redquorum:' .. string.sub(token, -44 - suffix, -33 - suffix)
+end
+
 -- Like redis.call, but returns nil if the key has another type.
 local function call_typed(...)
   local reply = redis.pcall(...)

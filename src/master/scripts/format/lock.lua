@@ -4,10 +4,6 @@ local function is_token(text)
     and string.find(text, '^[0-9a-f]+$', -44) and string.find(text, '^[48]...[89ab]', -20)
 end
 
-local function is_min_hold(text)
-  return string.sub(text, -5) == '-kept'
-end
-
 -- If the key is a read lock, returns when its last share ends. Only both ends of the set are
 -- checked, to bound the work.
 local function read_lock_end(key)

@@ -21,7 +21,10 @@ if left == -1 or token == nil and not read_lock_end(lock) or token and #token > 
   return false
 end
 local is_available = token == false or token == nil and ARGV[4] == '1'
-local holder = token and 'redquorum:' .. string.sub(token, -44, -33)
+local holder = token and owner_of(token)
+-- A minimum hold wakes nobody when it ends. If that is before the next poll, the first process must
+-- be told.
+local is_hold_ending = token and is_min_hold(token) and left < interval
 
 local function first_or_own()
   local first, score = head(queue)

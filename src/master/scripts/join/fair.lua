@@ -64,9 +64,10 @@ end
 enter(arrival())
 
 -- A process that has become first must look at the key even if there is one. It may be a minimum
--- hold, or a leftover that only this master has.
+-- hold, or a leftover that only this master has. One that passed the holder has not seen its hold.
+local must_look = token == false or was_first == process or is_hold_ending and holder == process
 local first, score = first_or_own()
-while (token == false or was_first == process) and first and first ~= process and not was_called(score) do
+while must_look and first and first ~= process and not was_called(score) do
   call(first, score)
   first, score = first_or_own()
 end

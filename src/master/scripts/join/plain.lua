@@ -25,7 +25,7 @@ local function arrival()
   local time = redis.call('TIME')
   local micros = time[1] * 1000000 + time[2] - waited * 1000
   -- The score must change with every join, because others take that as the first process's heartbeat.
-  return micros == score and micros + 1 or micros
+  return micros == math.abs(score) and micros + 1 or micros
 end
 
 -- PUBLISH always comes before ZADD: a process that may not publish stays out of this queue.
@@ -39,11 +39,12 @@ if is_available and first == process then
 end
 
 local will_wake = notify_holder(first)
-if token == false and score > 0 then
+if first ~= process and score > 0 and (token == false or is_hold_ending) then
   -- The last holder did not know that others wait.
   score = -score
   redis.call('PUBLISH', first, 'free:' .. lock)
   set_score(first, score)
 end
-enter(arrival())
+-- A process that sleeps until the hold ends counts as woken. So it stays first, and is told only once.
+enter(first == process and is_hold_ending and -arrival() or arrival())
 return advise(first, score, will_wake)

@@ -119,15 +119,15 @@ impl Turns {
     }
 
     /// Whether a fair request that is served now had to wait for the earlier one, which must have
-    /// reached the queue before the later one was told to try. The first join on a server takes a
-    /// round trip more, to load the script. A fenced attempt takes two round trips to a quorum.
+    /// reached the queue before the later one was told to try. A fenced attempt takes two round trips
+    /// to a quorum.
     fn is_out_of_order(&self, earlier: Duration, later: Duration) -> bool {
         let round_trip = self.round_trip.get();
         self.is_fair
             && round_trip <= LONGEST_ORDERED_ROUND_TRIP
             && self.ordered_from.get() <= earlier
             && earlier + TOLERANCE < later
-            && earlier + 2 * (round_trip + self.far) < now()
+            && earlier + round_trip + 2 * self.far < now()
     }
 
     pub(crate) fn leave(&self, share: u32) {
@@ -156,6 +156,16 @@ impl Turns {
         let from = Some(now() - ms(5_000));
         let requests = self.requests.borrow();
         requests.iter().filter(|each| each.served >= from).count()
+    }
+
+    /// The longest time from one grant to the next.
+    pub(crate) fn longest_turn(&self) -> Duration {
+        let requests = self.requests.borrow();
+        let mut grants = Vec::from_iter(requests.iter().filter_map(|each| each.served));
+        grants.push(now());
+        grants.sort();
+        let turns = grants.windows(2).map(|pair| pair[1] - pair[0]);
+        turns.max().unwrap()
     }
 
     /// The longest wait of any request, served or not.

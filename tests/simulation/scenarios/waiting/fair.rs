@@ -130,9 +130,6 @@ fn p3_a_stall_does_not_count_against_a_woken_waiters_time_to_react() {
 /// Each process asks again as soon as it has released, so some poll during each hand-over. Returns the
 /// overtakings.
 async fn take_turns(processes: &[Redlock], section: Duration, turns: usize) -> Vec<String> {
-    // The first join on a master loads its script, and so reaches the queue a round trip later.
-    drop(processes[0].lock("a").fair().await.unwrap());
-    sleep(ms(300)).await;
     let (ledger, mut tasks) = (Ledger::new(), JoinSet::new());
     for (number, process) in processes.iter().cloned().enumerate() {
         let ledger = ledger.clone();

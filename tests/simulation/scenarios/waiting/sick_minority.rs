@@ -9,9 +9,16 @@ use crate::engine::sickness::{self, Sickness};
 use crate::engine::world::World;
 use crate::workload::contention::{Layout, Load, Plan};
 
+/// Of three masters, this one leads for the resource of these runs.
+const QUEUES_MASTER: usize = 2;
+
 fn run(plan: &Plan) -> Rc<Turns> {
-    let world = World::new(sickness::setting_of(0, plan), false);
-    sickness::run(&world, plan).unwrap_or_else(|broken| panic!("{broken}\n{plan:?}"))
+    run_with_seed(0, plan)
+}
+
+fn run_with_seed(seed: u64, plan: &Plan) -> Rc<Turns> {
+    let world = World::new(sickness::setting_of(seed, plan), false);
+    sickness::run(&world, plan).unwrap_or_else(|broken| panic!("{broken}\nseed {seed}, {plan:?}"))
 }
 
 fn beside(load: Load, sicknesses: &[Sickness]) -> Plan {
@@ -111,4 +118,49 @@ fn p3_a_process_with_long_sections_does_not_keep_a_lock_whose_queue_is_on_a_slow
     };
     let longest = run(&plan).longest_wait();
     assert!(longest <= plan.section + ms(100), "{longest:?}");
+}
+
+/// A minimum hold wakes nobody when it ends, so a waiter that becomes first without being told would
+/// sleep until its poll. Distance varies who is first, and other tasks of a process win out of turn.
+#[test]
+fn p3_the_first_waiter_always_learns_when_a_minimum_hold_ends() {
+    let layouts = [
+        Layout::OneFar(QUEUES_MASTER),
+        Layout::AllFar,
+        Layout::Regions,
+    ];
+    for load in [Load::MinHold, Load::FairMinHold] {
+        for (layout, tasks) in layouts
+            .into_iter()
+            .flat_map(|its| [(its, 1), (its, 2), (its, 3)])
+        {
+            let plan = Plan {
+                clients: 4,
+                tasks,
+                layout,
+                far: ms(30),
+                ..Plan::of(load)
+            };
+            for seed in [0, 2] {
+                let longest = run_with_seed(seed, &plan).longest_turn();
+                assert!(longest <= ms(300), "{longest:?}, seed {seed}, {plan:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_distant_queue_adds_one_round_trip_to_a_minimum_hold() {
+    for load in [Load::MinHold, Load::FairMinHold] {
+        let plan = Plan {
+            layout: Layout::OneFar(QUEUES_MASTER),
+            far: ms(30),
+            ..Plan::of(load)
+        };
+        let turn = ms(5_000) / run(&plan).recent() as u32;
+        assert!(
+            turn <= 2 * plan.section + plan.far + ms(5),
+            "{load:?}: {turn:?}"
+        );
+    }
 }
