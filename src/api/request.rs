@@ -482,8 +482,9 @@ impl<K: Kind> Request<K> {
     /// restarts without persistence after the release forgets the hold.
     ///
     /// A release returns as usual, but the masters keep the key until the minimum hold is over. The
-    /// first waiting request tries again at that moment. With [`once`](Request::once), the hold
-    /// applies only if the run starts. A [read lock](Request::shared) can't have a minimum hold.
+    /// first waiting request tries again at that moment, but one for any permit of a semaphore may
+    /// need up to a second more. With [`once`](Request::once), the hold applies only if the run
+    /// starts. A [read lock](Request::shared) can't have a minimum hold.
     pub fn min_hold(mut self, least: Duration) -> Self {
         self.options.min_hold = least;
         self
