@@ -460,7 +460,8 @@ impl<K: Kind> Request<K> {
 
     /// Keeps the lock taken for at least this time, even if the holder releases the lock earlier.
     /// Use a minimum hold if ten hosts start a job at the same time, and only one host should run
-    /// the job. By default there is no minimum hold.
+    /// the job. The time counts from the start of the successful attempt. By default there is no
+    /// minimum hold.
     ///
     /// ```no_run
     /// # use std::time::Duration;

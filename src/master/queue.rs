@@ -58,6 +58,8 @@ pub(crate) enum Advice {
     SleepBehind { millis: u32 },
     /// Like `Sleep`, for a process that is first, and waits for readers to release the lock.
     SleepBehindReaders { millis: u32 },
+    /// This process is first, and its turn comes after this time, when a minimum hold ends.
+    HoldEnds { millis: u32 },
     /// The holder of the lock, or of this permit, will wake nobody, because the holder uses another
     /// library or version, or has died.
     NoWakeUp { sleep_millis: u32, permit: u16 },
@@ -113,6 +115,9 @@ impl Advice {
                 millis: millis.try_into().ok()?,
             },
             [4, millis] => Self::SleepBehindReaders {
+                millis: millis.try_into().ok()?,
+            },
+            [5, millis] => Self::HoldEnds {
                 millis: millis.try_into().ok()?,
             },
             _ => return None,

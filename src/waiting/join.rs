@@ -28,12 +28,14 @@
 //! `try_once` and the last attempt of a wait ignore the queue, unless the request is fair
 //! (`fair.rs`).
 
-use std::future::pending;
+use std::future::{pending, ready};
 use std::mem;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::steps::{JoinPlan, OTHER_MASTERS_READ_INTERVAL, StepResult};
@@ -140,14 +142,23 @@ impl<'a> Joiner<'a> {
             let action = self.join_action(place, join, plan.unresponsive_score.take());
             let mut reply = self.send(master, action, key.clone());
             reply.ask_skipped(reply.silent());
-            let (others, other_replies) = self.join_others(choice, keeps_order, &mut plan);
+            let (others, mut other_replies) = self.join_others(choice, keeps_order, &mut plan);
             let joined = others.union(MasterSet::only(master));
             if keeps_order {
                 self.leave_obsolete(place, joined, false);
             }
 
             let limit = choice.timeout.max(self.min_timeout);
-            let is_on_time = reply.await_replies(limit, |_| true).await;
+            let is_on_time = tokio::select! {
+                biased;
+                is_on_time = reply.await_replies(limit, |_| true) => is_on_time,
+                // That turn would be over before a slow master has answered, and no wake-up follows.
+                Some(advice) = first_end_of_hold(&mut other_replies, limit), if !keeps_order => {
+                    other_replies.push(reply);
+                    other_replies.into_iter().for_each(Replies::settle_in_background);
+                    return StepResult::Advised(advice, false);
+                }
+            };
             let has_answered = is_on_time || self.await_late_reply(place, choice, &mut reply).await;
             // A waiter leaves the other masters only once its first choice has accepted it.
             if keeps_order && reply.advice().is_some() && plan.candidates == masters.every() {
@@ -162,10 +173,7 @@ impl<'a> Joiner<'a> {
                     self.min_timeout = 2 * reply.elapsed();
                     return StepResult::Done;
                 }
-                Some(mut advice) => {
-                    if is_on_time && !matches!(self.access, Access::OneOf(_)) {
-                        advice = allow_for_round_trip(advice, reply.elapsed());
-                    }
+                Some(advice) => {
                     return StepResult::Advised(advice, masters.all[master].tracks_keys());
                 }
                 None if has_answered => {}
@@ -256,6 +264,7 @@ impl<'a> Joiner<'a> {
                     Some(Advice::Sleep(sleep)) => {
                         *sleep_millis = (*sleep_millis).min(sleep.as_millis() as u32);
                     }
+                    Some(Advice::HoldEnds { millis }) => *sleep_millis = millis.min(*sleep_millis),
                     Some(Advice::NoWakeUp { .. }) => {
                         confirmations += 1;
                         if self.masters.settings.quorum.is_met_by(confirmations) {
@@ -401,15 +410,17 @@ impl<'a> Joiner<'a> {
     }
 }
 
-/// Shortens a sleep that ends with the lock's key. The master's reply has taken half a round trip,
-/// and the next command will take the other half.
-fn allow_for_round_trip(advice: Advice, round_trip: Duration) -> Advice {
-    match advice {
-        Advice::Sleep(sleep) if sleep < POLL_INTERVAL => sleep
-            .checked_sub(round_trip)
-            .map_or(Advice::Free, Advice::Sleep),
-        _ => advice,
-    }
+/// Returns the first reply to these joins that says when a minimum hold ends.
+async fn first_end_of_hold(joins: &mut [Replies], limit: Duration) -> Option<Advice> {
+    let ends = joins.iter_mut().map(|join| async move {
+        join.await_replies(limit, |_| true).await;
+        join.advice()
+            .filter(|advice| matches!(advice, Advice::HoldEnds { .. }))
+    });
+    FuturesUnordered::from_iter(ends)
+        .filter_map(ready)
+        .next()
+        .await
 }
 
 /// Waits for the reply to a join that has timed out. Returns how long the join took, if the master

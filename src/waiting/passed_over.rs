@@ -5,6 +5,7 @@
 //! A waiter can't see the other queue, but it notices that it misses its turns. With its old time of
 //! arrival, it is then first in any queue that it joins.
 
+use std::mem;
 use std::time::Duration;
 
 use crate::master::queue::Advice;
@@ -16,8 +17,10 @@ const MISSED_TURNS: u8 = 2;
 /// What one waiter has seen of its turns.
 #[derive(Default)]
 pub(super) struct Turns {
-    /// How often the waiter was woken, or was told that the lock is free.
+    /// How often the waiter was woken, or was told that the lock is free or soon will be.
     count: u8,
+    /// The waiter has been woken since the last reply to a join.
+    is_woken: bool,
     /// The waiter is first, but the key on its master is not that of a live client.
     suspects_leftover: bool,
     /// The last join went to all masters.
@@ -26,14 +29,22 @@ pub(super) struct Turns {
 
 impl Turns {
     pub(super) fn record_wake_up(&mut self) {
+        self.is_woken = true;
+        self.count_turn();
+    }
+
+    fn count_turn(&mut self) {
         self.count = self.count.saturating_add(1);
     }
 
     /// Records the reply to a join. `is_lock` is false for a request for a permit.
     pub(super) fn record_advice(&mut self, advice: Advice, is_lock: bool, is_fair: bool) {
         self.suspects_leftover = is_lock && matches!(advice, Advice::NoWakeUp { .. });
+        let was_woken = mem::take(&mut self.is_woken);
         match advice {
-            Advice::Free | Advice::Permits(_) => self.record_wake_up(),
+            Advice::Free | Advice::Permits(_) => self.count_turn(),
+            // No wake-up follows this reply. If one came before it, both announce the same turn.
+            Advice::HoldEnds { .. } if !was_woken => self.count_turn(),
             // Readers that look for writers on another master may never leave a turn to miss.
             Advice::SleepBehindReaders { .. } => self.count = MISSED_TURNS,
             // A fair request that is not first could not use a turn in another queue.
@@ -76,6 +87,7 @@ mod tests {
 
     const BEHIND: Advice = Advice::SleepBehind { millis: 1_000 };
     const READERS: Advice = Advice::SleepBehindReaders { millis: 1_000 };
+    const HOLD: Advice = Advice::HoldEnds { millis: 50 };
     const LEFTOVER: Advice = Advice::NoWakeUp {
         sleep_millis: 1_000,
         permit: 0,
@@ -86,12 +98,13 @@ mod tests {
         use Advice::Free;
         let (short, long) = (PASSED_OVER_FOR / 2, PASSED_OVER_FOR);
         // The replies so far, the wait, and the result for a default request and a fair one.
-        let table: [(&[Advice], _, _); 9] = [
+        let table: [(&[Advice], _, _); 10] = [
             (&[BEHIND, BEHIND], long, [false, false]),
             (&[Free], long, [false, false]),
             (&[Free, Free], short, [false, false]),
             (&[Free, Free], long, [true, true]),
             (&[Free, Free, BEHIND], long, [true, false]),
+            (&[HOLD, HOLD], long, [true, true]),
             (&[READERS], short, [false, false]),
             (&[READERS], long, [true, true]),
             (&[LEFTOVER], short, [true, true]),
@@ -107,5 +120,13 @@ mod tests {
             });
             assert_eq!(joins_all, expected, "{replies:?} in {waited:?}");
         }
+    }
+
+    #[test]
+    fn a_wake_up_and_the_end_of_the_hold_that_it_announces_are_one_turn() {
+        let mut turns = Turns::default();
+        turns.record_wake_up();
+        turns.record_advice(HOLD, true, false);
+        assert!(!turns.is_passed_over(PASSED_OVER_FOR));
     }
 }

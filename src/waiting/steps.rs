@@ -158,6 +158,8 @@ pub(super) struct WaiterState {
     turns: Turns,
     /// The request has been woken since its last join or attempt.
     is_woken: bool,
+    /// The last reply to a join was [`Advice::HoldEnds`].
+    awaits_end_of_hold: bool,
     /// The score of the first process in the master's queue, which is a sorted set, and when that
     /// process will count as unresponsive. A live process changes its score before then.
     process_ahead: Option<(Score, Duration)>,
@@ -200,6 +202,7 @@ impl WaiterState {
             StepResult::Woken => self.turns.record_wake_up(),
             StepResult::Advised(advice, _) => {
                 self.turns.record_advice(advice, is_lock, context.is_fair);
+                self.awaits_end_of_hold = matches!(advice, Advice::HoldEnds { .. });
             }
             _ => {}
         }
@@ -243,6 +246,11 @@ impl WaiterState {
             StepResult::Advised(Advice::Sleep(POLL_INTERVAL) | Advice::NoWakeUp { .. }, _)
                 if was_woken =>
             {
+                Step::Try(Trigger::Retry)
+            }
+            // Nobody extends a minimum hold, so another join would only cost a round trip. A fair
+            // request needs it, because an earlier one may have reached the queue meanwhile.
+            StepResult::Slept(_) if self.awaits_end_of_hold && !context.is_fair => {
                 Step::Try(Trigger::Retry)
             }
             StepResult::Begin => self.begin(self.refusers, context),
@@ -381,7 +389,9 @@ impl WaiterState {
                 self.false_alarms = false_alarms + 1;
                 Step::Offer(free)
             }
-            Advice::SleepBehind { millis } | Advice::SleepBehindReaders { millis } => {
+            Advice::SleepBehind { millis }
+            | Advice::SleepBehindReaders { millis }
+            | Advice::HoldEnds { millis } => {
                 self.tracked_permit = None;
                 Step::Sleep(Duration::from_millis(millis.into()))
             }

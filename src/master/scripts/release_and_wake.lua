@@ -5,7 +5,7 @@ local token = call_typed('GET', KEYS[1])
 if token == ARGV[1] then
   -- The queue comes first: if the ACL forbids it, the plain release that follows still finds the
   -- key.
-  local is_woken = wake(KEYS[1], KEYS[2], ARGV[2])
+  local is_woken = wake(KEYS[1], KEYS[2], ARGV[2], is_min_hold(token))
   redis.call('DEL', KEYS[1])
   return is_woken and 2 or 1
 end

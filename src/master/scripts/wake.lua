@@ -2,6 +2,7 @@
 -- woken.
 -- A woken process stays first, with its score negated, until it has had the lock or joins again.
 -- If it has done neither by the next release, it is dropped, unless `again` has it woken once more.
+-- The forced release of a minimum hold needs that, because the process may be asleep until its end.
 local function wake(lock, queue, leaving, again)
   call_typed('ZREM', queue, leaving)
   while true do

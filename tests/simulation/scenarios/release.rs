@@ -11,9 +11,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{
-    LATENCY, Simulation, connected, find_failover, find_healthy, run_script, stall, with_two_sets,
+    LATENCY, Simulation, connected, connections, find_failover, find_healthy, run_script, stall,
+    with_two_sets,
 };
-use crate::engine::network::Health;
+use crate::engine::network::{Flaw, Health};
 use crate::engine::scheduler::Scheduler;
 use crate::scenarios::outage::{ROUND_TRIP, stall_all};
 use crate::workload::client;
@@ -152,6 +153,11 @@ fn p5_a_release_that_is_answered_late_is_not_sent_again() {
         let _guard = redlock.lock("late").await.unwrap();
         sleep(ms(100)).await;
     });
+    // A server answers its connections in any order. Here the reply comes before that to the ping
+    // on the library's connection, which decides about the retry.
+    sim.run_until(10);
+    let library = connections(&sim.world)[0];
+    sim.world.network().spoil(library, Flaw::delayed(ms(2)));
     stall(&mut sim, 50, 450);
     sim.run_until(2_000);
     assert_eq!(sim.lines(&["EVAL", " late "]).len(), 1);

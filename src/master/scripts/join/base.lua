@@ -10,6 +10,7 @@
 -- {2, milliseconds, score}: the first process, which has this score, must act next.
 -- {3, milliseconds}: the time to sleep, for a process that is not first.
 -- {4, milliseconds}: the time to sleep, for a process that is first, and waits for readers.
+-- {5, milliseconds}: this process is first, and a minimum hold ends after this time.
 -- nil: the lock or its queue is an application's key, so nobody can queue on this master (S21).
 local lock, queue, process = KEYS[1], KEYS[2], ARGV[1]
 local interval, waited, stale_score = tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[5] or '')
@@ -68,5 +69,8 @@ local function advise(first, score, will_wake)
   end
   -- The holder may have died, so the first process also wakes when the key expires.
   local sleep = left >= 0 and math.min(left + 1, interval) or interval
+  if is_hold_ending then
+    return {5, sleep}
+  end
   return token == nil and {4, sleep} or will_wake and sleep or {1, sleep, 0}
 end

@@ -8,7 +8,7 @@ if ARGV[3] == '1' then
   call_typed('ZREM', KEYS[3], ARGV[2])
 end
 local token = call_typed('GET', KEYS[1])
-local is_woken = token == ARGV[1] and wake(KEYS[1], KEYS[2], ARGV[2])
+local is_woken = token == ARGV[1] and wake(KEYS[1], KEYS[2], ARGV[2], is_min_hold(token))
 if token ~= ARGV[1] then
   leave(KEYS[1], KEYS[2], ARGV[2], token, ARGV[1])
 end

@@ -6,6 +6,7 @@ mod contention;
 mod fair;
 mod hung_queue;
 mod leftovers;
+mod minimum_hold;
 mod needless_attempts;
 mod order;
 mod sick_minority;

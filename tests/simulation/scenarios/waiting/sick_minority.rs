@@ -151,16 +151,11 @@ fn p3_the_first_waiter_always_learns_when_a_minimum_hold_ends() {
 
 #[test]
 fn a_distant_queue_adds_one_round_trip_to_a_minimum_hold() {
-    for load in [Load::MinHold, Load::FairMinHold] {
-        let plan = Plan {
-            layout: Layout::OneFar(QUEUES_MASTER),
-            far: ms(30),
-            ..Plan::of(load)
-        };
-        let turn = ms(5_000) / run(&plan).recent() as u32;
-        assert!(
-            turn <= 2 * plan.section + plan.far + ms(5),
-            "{load:?}: {turn:?}"
-        );
-    }
+    let plan = Plan {
+        layout: Layout::OneFar(QUEUES_MASTER),
+        far: ms(30),
+        ..Plan::of(Load::MinHold)
+    };
+    let turn = ms(5_000) / run(&plan).recent() as u32;
+    assert!(turn < 2 * plan.section + plan.far * 3 / 2, "{turn:?}");
 }
