@@ -12,7 +12,8 @@
 //! | refuses writes | leave | leave |
 //!
 //! Clients can still disagree. For example, a new client takes a slow master for a distant one. So
-//! a waiter that keeps being passed over joins the queues of all masters (`waiting/passed_over.rs`).
+//! a waiter joins a [second](Choice::second) queue beside a slow one, and all queues if it keeps
+//! being passed over (`waiting/passed_over.rs`).
 
 #[cfg(test)]
 mod tests;
@@ -39,8 +40,8 @@ pub(crate) struct QueueServers<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) master: usize,
-    /// Where other requests may be queueing, because `master` is slow. A fair request queues there
-    /// too, or they would pass it.
+    /// Where other requests may be queueing, because `master` is slow. So that they don't pass it, a
+    /// fair request queues there too, and so does any other once it has waited for long.
     pub(crate) second: Option<usize>,
     /// After this time, the master's reply is late.
     pub(crate) timeout: Duration,
@@ -74,7 +75,8 @@ impl QueueServers<'_> {
         })
         .or_else(|| first_without(&|_| false))?;
         let server = self.servers[master].as_ref()?;
-        let second = (keeps_order && self.is_slow(server))
+        let second = self
+            .is_slow(server)
             .then(|| first_without(&|other| other.refuses_writes || self.is_slow(other)));
 
         let timeout = server

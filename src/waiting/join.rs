@@ -65,6 +65,8 @@ pub(super) struct Joiner<'a> {
     pub(super) min_timeout: Duration,
     /// How long a woken process in the last queue may take to react, if the queue keeps the order.
     pub(super) reaction_millis: u16,
+    /// The master of the last queue is much slower than a quorum.
+    pub(super) is_queue_slow: bool,
     /// The join that was sent to the first master that did not answer in time. If that master still
     /// answers, the waiter moves back to its queue.
     late_join: Option<Box<Replies>>,
@@ -90,6 +92,7 @@ impl<'a> Joiner<'a> {
             began: now,
             min_timeout: Duration::ZERO,
             reaction_millis: 0,
+            is_queue_slow: false,
             late_join: None,
             first_queued_at: None,
             tracking_master: None,
@@ -137,6 +140,7 @@ impl<'a> Joiner<'a> {
         while let Some(choice) = choose(plan.candidates) {
             let master = choice.master;
             self.reaction_millis = choice.reaction_time.as_millis() as u16;
+            self.is_queue_slow = choice.second.is_some();
             let _tracking = self.track_key(place, master, &plan);
             let join = self.join_request(master, keeps_order, &plan);
             let action = self.join_action(place, join, plan.unresponsive_score.take());
@@ -153,7 +157,7 @@ impl<'a> Joiner<'a> {
                 biased;
                 is_on_time = reply.await_replies(limit, |_| true) => is_on_time,
                 // That turn would be over before a slow master has answered, and no wake-up follows.
-                Some(advice) = first_end_of_hold(&mut other_replies, limit), if !keeps_order => {
+                Some(advice) = turn_elsewhere(&mut other_replies, &plan, limit), if !keeps_order => {
                     other_replies.push(reply);
                     other_replies.into_iter().for_each(Replies::settle_in_background);
                     return StepResult::Advised(advice, false);
@@ -209,7 +213,7 @@ impl<'a> Joiner<'a> {
             .filter(|_| self.masters.all[master].tracks_keys());
         let source = match tracked {
             Some(_) => WakeSource::Tracking(master as u8),
-            None if plan.joins_all => WakeSource::EveryQueue(master as u8),
+            None if plan.joins_several() => WakeSource::EveryQueue(master as u8),
             None => WakeSource::Queue(master as u8),
         };
         place.with_queue(|queue| queue.begin_join(source));
@@ -232,12 +236,10 @@ impl<'a> Joiner<'a> {
     ) -> (MasterSet, Vec<Replies>) {
         let masters = self.masters;
         let joins_all = mem::take(&mut plan.joins_all);
-        let has_queue = |master: usize| {
-            plan.candidates.contains(master) && masters.all[master].queue_server().is_some()
-        };
+        let second = choice.second.filter(|_| keeps_order || plan.joins_second);
+        let has_queue = |master: usize| masters.all[master].queue_server().is_some();
         let others = masters.select(|master| {
-            choice.second == Some(master)
-                || joins_all && master != choice.master && has_queue(master)
+            second == Some(master) || joins_all && master != choice.master && has_queue(master)
         });
         let join = |master| {
             let action = self.action(self.join_request(master, keeps_order, plan), None, 0);
@@ -410,17 +412,20 @@ impl<'a> Joiner<'a> {
     }
 }
 
-/// Returns the first reply to these joins that says when a minimum hold ends.
-async fn first_end_of_hold(joins: &mut [Replies], limit: Duration) -> Option<Advice> {
-    let ends = joins.iter_mut().map(|join| async move {
+/// Returns the first reply to these joins that gives the waiter a turn. A free key counts only beside
+/// a slow queue: otherwise it is more likely one that the holder has failed to get.
+async fn turn_elsewhere(joins: &mut [Replies], plan: &JoinPlan, limit: Duration) -> Option<Advice> {
+    let is_turn = |advice: &Advice| match advice {
+        Advice::HoldEnds { .. } => true,
+        Advice::Free => plan.joins_second,
+        _ => false,
+    };
+    let turns = joins.iter_mut().map(|join| async move {
         join.await_replies(limit, |_| true).await;
-        join.advice()
-            .filter(|advice| matches!(advice, Advice::HoldEnds { .. }))
+        join.advice().filter(is_turn)
     });
-    FuturesUnordered::from_iter(ends)
-        .filter_map(ready)
-        .next()
-        .await
+    let mut turns = FuturesUnordered::from_iter(turns).filter_map(ready);
+    turns.next().await
 }
 
 /// Waits for the reply to a join that has timed out. Returns how long the join took, if the master

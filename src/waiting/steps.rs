@@ -21,7 +21,7 @@ use super::{Access, Trigger};
 use crate::coordinator::local_queue::Turn;
 use crate::core::MasterSet;
 use crate::master::queue::{Advice, FreePermits, Score};
-use crate::settings::timing::POLL_INTERVAL;
+use crate::settings::timing::{PASSED_OVER_FOR, POLL_INTERVAL};
 
 /// A *false alarm* is a master's report that the lock is free, after which the waiter does not get
 /// the lock. After this many false alarms in a row, the waiter backs off instead of trying at once.
@@ -84,7 +84,17 @@ pub(super) struct JoinPlan {
     pub(super) is_poll: bool,
     /// Join the other masters' queues too (`passed_over.rs`).
     pub(super) joins_all: bool,
+    /// Also join the queue of those who have left a slow master. Turns in the slow queue come too
+    /// rarely to show that the waiter is passed over.
+    pub(super) joins_second: bool,
     pub(super) has_missed_turn: bool,
+}
+
+impl JoinPlan {
+    /// Whether the waiter will take a turn in another master's queue.
+    pub(super) fn joins_several(&self) -> bool {
+        self.joins_all || self.joins_second
+    }
 }
 
 /// The outcome of a `Step`, from which the next step is chosen.
@@ -134,6 +144,8 @@ pub(super) struct StepContext {
     pub(super) is_behind: bool,
     /// A quorum has reported a holder that wakes nobody, within [`OTHER_MASTERS_READ_INTERVAL`].
     pub(super) is_key_confirmed: bool,
+    /// The queue's master is much slower than a quorum.
+    pub(super) is_queue_slow: bool,
 }
 
 /// What one request has learned while it waits.
@@ -478,6 +490,9 @@ impl WaiterState {
             joins_all: self
                 .turns
                 .begin_join(context.waited, context.is_key_confirmed),
+            joins_second: context.is_queue_slow
+                && !context.is_fair
+                && context.waited >= PASSED_OVER_FOR,
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),
             tracked_permit: self.tracked_permit,

@@ -136,6 +136,7 @@ impl<'a> Waiter<'a> {
                 has_tried: progress.attempts() > 0,
                 is_fair: progress.limits.is_fair,
                 is_behind: self.is_behind == Some(true),
+                is_queue_slow: self.joiner.is_queue_slow,
                 is_key_confirmed: self.joiner.is_key_confirmed(),
             };
             if context.is_fair && matches!(result, StepResult::NoQueue) {
@@ -192,7 +193,7 @@ impl<'a> Waiter<'a> {
         tokio::select! {
             biased;
             result = self.joiner.join(place, plan) => result,
-            () = place.woken(), if plan.joins_all => self.wake_up(place),
+            () = place.woken(), if plan.joins_several() => self.wake_up(place),
         }
     }
 

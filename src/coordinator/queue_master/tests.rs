@@ -51,27 +51,28 @@ fn p3_waiters_leave_a_master_only_for_a_reason_that_the_others_see_too() {
         refuses_writes: true,
         ..near
     };
-    // The first master, the other two, and then where others queue and where fair requests do.
+    // The first master, the other two, and then where others queue and where fair requests do,
+    // each with their second queue.
     let table = [
-        (near, near, 0, (0, None)),
-        (server(1, 40), near, 0, (0, None)),
-        (far, near, 0, (0, Some(1))),
-        (near, far, 0, (0, None)),
-        (server(1, 200), near, 1, (0, Some(1))),
-        (server(1, 200), far, 0, (0, None)),
-        (server(1, 200), server(1, 200), 0, (0, None)),
-        (refusing, near, 1, (1, None)),
-        (refusing, refusing, 0, (0, None)),
-        (silent(0), near, 1, (0, None)),
-        (silent(350), near, 1, (0, None)),
-        (silent(400), near, 1, (1, None)),
+        (near, near, (0, None), (0, None)),
+        (server(1, 40), near, (0, None), (0, None)),
+        (far, near, (0, Some(1)), (0, Some(1))),
+        (near, far, (0, None), (0, None)),
+        (server(1, 200), near, (1, None), (0, Some(1))),
+        (server(1, 200), far, (0, None), (0, None)),
+        (server(1, 200), server(1, 200), (0, None), (0, None)),
+        (refusing, near, (1, None), (1, None)),
+        (refusing, refusing, (0, None), (0, None)),
+        (silent(0), near, (1, None), (0, None)),
+        (silent(350), near, (1, None), (0, None)),
+        (silent(400), near, (1, None), (1, None)),
     ];
     for (first, other, plain, fair) in table {
         let chosen = [false, true].map(|keeps_order| {
             let choice = choose(&[first, other, other], keeps_order).unwrap();
             (choice.master, choice.second)
         });
-        assert_eq!(chosen, [(plain, None), fair], "{first:?} beside {other:?}");
+        assert_eq!(chosen, [plain, fair], "{first:?} beside {other:?}");
     }
 }
 

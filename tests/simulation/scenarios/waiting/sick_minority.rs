@@ -68,6 +68,23 @@ fn p3_clients_that_have_never_known_a_slow_master_healthy_are_not_starved() {
     });
 }
 
+/// Only the first in the slow queue misses turns, while the others' queue moves 100 times a second.
+#[test]
+fn p3_many_new_clients_of_a_slow_master_are_not_overtaken_and_keep_the_lock_busy() {
+    use Load::*;
+    for load in [Plain, MinHold, ReadWrite, OneOf, LockAll] {
+        let plan = Plan {
+            latecomers: 6,
+            section: ms(10),
+            ..beside(load, &[Sickness::Slow(ms(350))])
+        };
+        for seed in 0..3 {
+            let turns = run_with_seed(seed, &plan).recent();
+            assert!(load != MinHold || turns >= 150, "seed {seed}: {turns}");
+        }
+    }
+}
+
 #[test]
 fn a_master_that_has_become_much_slower_costs_no_turns() {
     for load in [Load::Plain, Load::OneOf, Load::LockAll] {
@@ -92,6 +109,21 @@ fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
             longest <= 4 * (plan.section + 2 * plan.far),
             "m{far}: {longest:?}"
         );
+    }
+}
+
+/// Its refused attempts get the key on its own master, so that master is not among those that refused.
+#[test]
+fn p3_a_client_beside_a_distant_master_is_not_starved_of_a_lock_with_a_minimum_hold() {
+    let plan = Plan {
+        layout: Layout::Outpost(QUEUES_MASTER),
+        far: ms(80),
+        section: ms(150),
+        ..Plan::of(Load::MinHold)
+    };
+    for seed in 0..2 {
+        let longest = run_with_seed(seed, &plan).longest_wait();
+        assert!(longest <= ms(4_000), "seed {seed}: {longest:?}");
     }
 }
 
