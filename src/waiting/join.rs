@@ -153,11 +153,13 @@ impl<'a> Joiner<'a> {
             }
 
             let limit = choice.timeout.max(self.min_timeout);
+            let second = choice.second.filter(|_| plan.joins_second);
+            let turn = turn_elsewhere(others.iter().zip(&mut other_replies), second, limit);
             let is_on_time = tokio::select! {
                 biased;
                 is_on_time = reply.await_replies(limit, |_| true) => is_on_time,
                 // That turn would be over before a slow master has answered, and no wake-up follows.
-                Some(advice) = turn_elsewhere(&mut other_replies, &plan, limit), if !keeps_order => {
+                Some(advice) = turn, if !keeps_order => {
                     other_replies.push(reply);
                     other_replies.into_iter().for_each(Replies::settle_in_background);
                     return StepResult::Advised(advice, false);
@@ -412,20 +414,25 @@ impl<'a> Joiner<'a> {
     }
 }
 
-/// Returns the first reply to these joins that gives the waiter a turn. A free key counts only beside
-/// a slow queue: otherwise it is more likely one that the holder has failed to get.
-async fn turn_elsewhere(joins: &mut [Replies], plan: &JoinPlan, limit: Duration) -> Option<Advice> {
-    let is_turn = |advice: &Advice| match advice {
-        Advice::HoldEnds { .. } => true,
-        Advice::Free => plan.joins_second,
-        _ => false,
-    };
-    let turns = joins.iter_mut().map(|join| async move {
-        join.await_replies(limit, |_| true).await;
-        join.advice().filter(is_turn)
-    });
-    let mut turns = FuturesUnordered::from_iter(turns).filter_map(ready);
-    turns.next().await
+/// Returns the first reply to these masters' joins that gives the waiter a turn. A free key counts
+/// only on the `second` queue's master: elsewhere, the holder may just have failed to get it.
+async fn turn_elsewhere(
+    joins: impl Iterator<Item = (usize, &mut Replies)>,
+    second: Option<usize>,
+    limit: Duration,
+) -> Option<Advice> {
+    let turns = FuturesUnordered::new();
+    for (master, join) in joins {
+        turns.push(async move {
+            join.await_replies(limit, |_| true).await;
+            join.advice().filter(|advice| match advice {
+                Advice::HoldEnds { .. } => true,
+                Advice::Free => second == Some(master),
+                _ => false,
+            })
+        });
+    }
+    turns.filter_map(ready).next().await
 }
 
 /// Waits for the reply to a join that has timed out. Returns how long the join took, if the master

@@ -147,7 +147,8 @@ impl<'a> Waiter<'a> {
                 return Trigger::Retry;
             }
             // Any step may take a distant master's round trip, and no later task may pass meanwhile.
-            if context.is_fair && place.is_head() {
+            // Beside a slow master, attempts that split the other masters' votes must wait for it.
+            if (context.is_fair || context.is_queue_slow) && place.is_head() {
                 place.with_queue(|queue| queue.confirm_head_is_active(POLL_INTERVAL));
             }
             result = match self.state.step(self.joiner.access, result, context) {
@@ -190,6 +191,10 @@ impl<'a> Waiter<'a> {
 
     /// A turn in another master's queue would be over before a slow master has answered the join.
     async fn join(&mut self, place: &Place, plan: JoinPlan) -> StepResult {
+        if plan.joins_second {
+            // Both queues may have announced one turn. The replies to these joins are more recent.
+            place.woken().now_or_never();
+        }
         tokio::select! {
             biased;
             result = self.joiner.join(place, plan) => result,

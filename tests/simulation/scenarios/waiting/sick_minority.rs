@@ -85,6 +85,23 @@ fn p3_many_new_clients_of_a_slow_master_are_not_overtaken_and_keep_the_lock_busy
     }
 }
 
+/// Attempts that split the two fast masters wait for the slow one. If each such wait led to the next,
+/// there would be 12 turns in five seconds.
+#[test]
+fn p3_the_tasks_of_new_clients_of_a_slow_master_do_not_keep_splitting_the_votes() {
+    let plan = Plan {
+        clients: 6,
+        latecomers: 4,
+        tasks: 3,
+        section: ms(5),
+        ..beside(Load::Plain, &[Sickness::Slow(ms(400))])
+    };
+    for seed in [1, 2] {
+        let turns = run_with_seed(seed, &plan).recent();
+        assert!(turns >= 80, "seed {seed}: {turns}");
+    }
+}
+
 #[test]
 fn a_master_that_has_become_much_slower_costs_no_turns() {
     for load in [Load::Plain, Load::OneOf, Load::LockAll] {
