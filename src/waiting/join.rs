@@ -170,8 +170,9 @@ impl<'a> Joiner<'a> {
             if keeps_order && reply.advice().is_some() && plan.candidates == masters.every() {
                 self.leave_obsolete(place, joined, true);
             }
+            let others = others.iter().zip(other_replies);
             match self
-                .merge_advice(reply.advice(), other_replies, choice.timeout)
+                .merge_advice(reply.advice(), others, plan.candidates, choice.timeout)
                 .await
             {
                 // The joins of earlier requests may have been held up too, and have run after this.
@@ -251,20 +252,22 @@ impl<'a> Joiner<'a> {
     }
 
     /// Returns the advice of the waiter's own master. Only if that master's key may be a leftover do
-    /// the `others` count: they know whether the lock is free, and when a minimum hold ends.
+    /// the `others` count: they know whether the lock is free, and when a minimum hold ends. A free
+    /// key counts only on one of the `candidates`, because the holder may never have had the rest.
     async fn merge_advice(
         &mut self,
         mut own: Option<Advice>,
-        others: Vec<Replies>,
+        others: impl Iterator<Item = (usize, Replies)>,
+        candidates: MasterSet,
         limit: Duration,
     ) -> Option<Advice> {
         let mut confirmations = 1;
-        for mut other in others {
+        for (master, mut other) in others {
             if let Some(Advice::NoWakeUp { sleep_millis, .. }) = &mut own {
                 let left = limit.saturating_sub(other.elapsed());
                 other.await_replies(left, |_| true).await;
                 match other.advice() {
-                    Some(Advice::Free) => own = Some(Advice::Free),
+                    Some(Advice::Free) if candidates.contains(master) => own = Some(Advice::Free),
                     Some(Advice::Sleep(sleep)) => {
                         *sleep_millis = (*sleep_millis).min(sleep.as_millis() as u32);
                     }

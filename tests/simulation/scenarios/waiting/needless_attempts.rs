@@ -32,6 +32,43 @@ fn p3_a_waiter_is_idle_however_the_holder_came_by_the_lock() {
     });
 }
 
+/// Such a waiter joins the other masters too, and the ones that lack the key call the lock free.
+/// It should believe them once in a poll interval, and not again after each refusal.
+#[test]
+fn p3_a_waiter_rarely_tries_behind_a_holder_that_wakes_nobody_and_has_only_a_quorum() {
+    for masters in [3, 5] {
+        for first in 0..masters {
+            play(masters, async move |world| {
+                for master in world
+                    .masters
+                    .iter()
+                    .cycle()
+                    .skip(first)
+                    .take(masters / 2 + 1)
+                {
+                    master.plant("a", "theirs");
+                }
+                let lock = async || connect(world).await.lock("a").wait(ms(5_000));
+                let errors = [
+                    lock().await.await.unwrap_err(),
+                    lock().await.fair().await.unwrap_err(),
+                    lock().await.shared().await.unwrap_err(),
+                ];
+                for error in errors {
+                    let is_rare = matches!(
+                        error,
+                        LockError::WaitedTooLong {
+                            attempts: ..=20,
+                            ..
+                        }
+                    );
+                    assert!(is_rare, "{masters} masters, from m{first}: {error:?}");
+                }
+            });
+        }
+    }
+}
+
 #[test]
 fn p3_a_late_reply_to_a_join_causes_no_attempts() {
     for masters in [1, 3] {
