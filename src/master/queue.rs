@@ -85,6 +85,16 @@ impl FreePermits {
 }
 
 impl Advice {
+    /// Whether the key's holder wakes nobody. A reader that must let a writer go first gets the same
+    /// reply.
+    pub(crate) fn holder_wakes_nobody(self) -> bool {
+        match self {
+            Self::NoWakeUp { .. } => true,
+            Self::Behind(score) => score.is_positive(),
+            _ => false,
+        }
+    }
+
     /// Whether another process is first in the queue.
     pub(crate) fn is_behind(self) -> bool {
         matches!(self, Self::Behind(_) | Self::SleepBehind { .. })

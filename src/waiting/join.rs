@@ -240,7 +240,9 @@ impl<'a> Joiner<'a> {
         let masters = self.masters;
         let joins_all = mem::take(&mut plan.joins_all);
         let second = choice.second.filter(|_| keeps_order || plan.joins_second);
-        let has_queue = |master: usize| masters.all[master].queue_server().is_some();
+        let has_queue = |master: usize| {
+            !plan.left_out.contains(master) && masters.all[master].queue_server().is_some()
+        };
         let others = masters.select(|master| {
             second == Some(master) || joins_all && master != choice.master && has_queue(master)
         });
@@ -253,7 +255,8 @@ impl<'a> Joiner<'a> {
 
     /// Returns the advice of the waiter's own master. Only if that master's key may be a leftover do
     /// the `others` count: they know whether the lock is free, and when a minimum hold ends. A free
-    /// key counts only on one of the `candidates`, because the holder may never have had the rest.
+    /// key counts only on one of the `candidates`, and only if no quorum has the key, because the
+    /// holder may never have had the rest.
     async fn merge_advice(
         &mut self,
         mut own: Option<Advice>,
@@ -261,18 +264,18 @@ impl<'a> Joiner<'a> {
         candidates: MasterSet,
         limit: Duration,
     ) -> Option<Advice> {
-        let mut confirmations = 1;
+        let (mut confirmations, mut is_free) = (1, false);
         for (master, mut other) in others {
             if let Some(Advice::NoWakeUp { sleep_millis, .. }) = &mut own {
                 let left = limit.saturating_sub(other.elapsed());
                 other.await_replies(left, |_| true).await;
                 match other.advice() {
-                    Some(Advice::Free) if candidates.contains(master) => own = Some(Advice::Free),
+                    Some(Advice::Free) => is_free |= candidates.contains(master),
                     Some(Advice::Sleep(sleep)) => {
                         *sleep_millis = (*sleep_millis).min(sleep.as_millis() as u32);
                     }
                     Some(Advice::HoldEnds { millis }) => *sleep_millis = millis.min(*sleep_millis),
-                    Some(Advice::NoWakeUp { .. }) => {
+                    Some(advice) if advice.holder_wakes_nobody() => {
                         confirmations += 1;
                         if self.masters.settings.quorum.is_met_by(confirmations) {
                             self.key_confirmed_at = Some(Instant::now());
@@ -282,6 +285,9 @@ impl<'a> Joiner<'a> {
                 }
             }
             other.settle_in_background();
+        }
+        if is_free && !self.masters.settings.quorum.is_met_by(confirmations) {
+            return Some(Advice::Free);
         }
         own
     }

@@ -68,8 +68,12 @@ impl Turns {
     }
 
     /// Records a join, and returns whether it goes to all masters. A key that a quorum has just
-    /// confirmed is no leftover.
+    /// confirmed is no leftover, and no other queue is getting turns then. On a master that lacks
+    /// the key, waiters would only keep waking each other.
     pub(super) fn begin_join(&mut self, waited: Duration, is_key_confirmed: bool) -> bool {
+        if is_key_confirmed {
+            self.count = 0;
+        }
         let may_be_leftover = self.suspects_leftover && !is_key_confirmed;
         self.has_joined_all = may_be_leftover || self.is_passed_over(waited);
         self.has_joined_all

@@ -84,6 +84,9 @@ pub(super) struct JoinPlan {
     pub(super) is_poll: bool,
     /// Join the other masters' queues too (`passed_over.rs`).
     pub(super) joins_all: bool,
+    /// The masters that `joins_all` leaves out: those that did not refuse, if the holder wakes nobody.
+    /// On a master that lacks the key, waiters would keep waking each other.
+    pub(super) left_out: MasterSet,
     /// Also join the queue of those who have left a slow master. Turns in the slow queue come too
     /// rarely to show that the waiter is passed over.
     pub(super) joins_second: bool,
@@ -172,6 +175,8 @@ pub(super) struct WaiterState {
     is_woken: bool,
     /// The last reply to a join was [`Advice::HoldEnds`].
     awaits_end_of_hold: bool,
+    /// The last reply to a join said that the holder wakes nobody.
+    holder_wakes_nobody: bool,
     /// The score of the first process in the master's queue, which is a sorted set, and when that
     /// process will count as unresponsive. A live process changes its score before then.
     process_ahead: Option<(Score, Duration)>,
@@ -215,6 +220,7 @@ impl WaiterState {
             StepResult::Advised(advice, _) => {
                 self.turns.record_advice(advice, is_lock, context.is_fair);
                 self.awaits_end_of_hold = matches!(advice, Advice::HoldEnds { .. });
+                self.holder_wakes_nobody = advice.holder_wakes_nobody();
             }
             _ => {}
         }
@@ -490,6 +496,10 @@ impl WaiterState {
             joins_all: self
                 .turns
                 .begin_join(context.waited, context.is_key_confirmed),
+            left_out: match self.refusers {
+                Some(refusers) if self.holder_wakes_nobody => self.all_masters.without(refusers),
+                _ => MasterSet::default(),
+            },
             joins_second: context.is_queue_slow
                 && !context.is_fair
                 && context.waited >= PASSED_OVER_FOR,

@@ -69,6 +69,34 @@ fn p3_a_waiter_rarely_tries_behind_a_holder_that_wakes_nobody_and_has_only_a_quo
     }
 }
 
+/// In the queue of the master that lacks the key, each waiter's join would wake the other.
+#[test]
+fn p3_waiters_behind_such_a_holder_do_not_keep_waking_each_other() {
+    for free in 0..3 {
+        play(3, async move |world| {
+            for master in world.masters.iter().filter(|master| master.index != free) {
+                master.plant("a", "theirs");
+            }
+            let lock = async || connect(world).await.lock("a").wait(ms(5_000));
+            let (one, other) = (lock().await.fair(), lock().await.fair());
+            let fair = tokio::join!(one.into_future(), other.into_future());
+            let (one, other) = (lock().await.shared(), lock().await.shared());
+            let shared = tokio::join!(one.into_future(), other.into_future());
+            let errors = [fair.0.err(), fair.1.err(), shared.0.err(), shared.1.err()];
+            for error in errors.map(Option::unwrap) {
+                let is_rare = matches!(
+                    error,
+                    LockError::WaitedTooLong {
+                        attempts: ..=20,
+                        ..
+                    }
+                );
+                assert!(is_rare, "m{free} is free: {error:?}");
+            }
+        });
+    }
+}
+
 #[test]
 fn p3_a_late_reply_to_a_join_causes_no_attempts() {
     for masters in [1, 3] {
