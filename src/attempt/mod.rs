@@ -7,7 +7,7 @@ mod timeouts;
 
 use std::time::Duration;
 
-use self::tie::TieBreak;
+pub(crate) use self::tie::TieBreak;
 use self::timeouts::vote_timeout;
 use crate::core::{AcquireRound, Lease, Refusal, Terms};
 use crate::error::LockError;
@@ -41,7 +41,7 @@ pub(crate) async fn run(
 
     // 2. Count the grants, until a quorum is reached or is out of reach.
     let wait = progress.attempt_timeout();
-    let outcome = match count_votes(&mut claim, terms, wait, progress.may_queue_untried()).await {
+    let outcome = match count_votes(&mut claim, terms, wait, TieBreak::of(progress)).await {
         Ok(lease) => finish_read_or_fenced_lock(&mut claim, lease, terms, wait).await,
         Err(refusal) => Err((refusal, claim.takes().report())),
     };
@@ -85,17 +85,15 @@ pub(crate) fn send_to_all(target: &Target<'_>, take: Action) -> Box<Claim> {
 }
 
 /// Feeds each master's reply to the core, with the time at which it is counted, until
-/// `Acquire::judge` in `core/round/acquire.rs` has a verdict. `will_queue` says that the request
-/// joins the lock's queue after a refusal.
+/// `Acquire::judge` in `core/round/acquire.rs` has a verdict.
 pub(crate) async fn count_votes(
     claim: &mut Claim,
     terms: &Terms,
     wait: Duration,
-    will_queue: bool,
+    mut tie_break: TieBreak,
 ) -> Result<Lease, Refusal> {
     let quorum = claim.masters().settings.quorum;
     let key = claim.key.clone();
-    let mut tie_break = TieBreak::new(will_queue);
     let mut round = AcquireRound::new(quorum, *terms, claim.takes().started());
     loop {
         let replies = claim.takes();

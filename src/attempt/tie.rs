@@ -10,22 +10,28 @@ use tokio::time::{Instant, sleep};
 use super::timeouts::queue_master_timeout;
 use crate::core::{AcquireRound, Terms};
 use crate::round::claim::Claim;
-use crate::settings::timing::{SCHEDULING_DELAY, TIE_PAUSE};
+use crate::settings::timing::{LONG_TIE_PAUSE, SCHEDULING_DELAY, TIE_PAUSE};
+use crate::waiting::progress::WaitProgress;
 
-/// The progress of one attempt's tie-break.
-pub(super) struct TieBreak {
+/// The progress of one attempt's tie-break. The default is for a request that does not wait.
+#[derive(Default)]
+pub(crate) struct TieBreak {
     /// The request joins the lock's queue if this attempt fails, so the lock won't stay free.
     will_queue: bool,
+    /// The request has been refused more than once, so the other keys are probably a holder's. If
+    /// that holder lacks the queue master, each attempt runs a whole tie-break, which must not add
+    /// up to more commands than P3 allows.
+    expects_holder: bool,
     started: Option<Instant>,
     has_asked_again: bool,
 }
 
 impl TieBreak {
-    pub(super) fn new(will_queue: bool) -> Self {
+    pub(super) fn of(progress: &WaitProgress) -> Self {
         Self {
-            will_queue,
-            started: None,
-            has_asked_again: false,
+            will_queue: progress.may_queue_untried(),
+            expects_holder: progress.attempts() > 1,
+            ..Self::default()
         }
     }
 
@@ -85,7 +91,12 @@ impl TieBreak {
             let tied_for = self
                 .started
                 .map_or(Duration::ZERO, |started| started.elapsed());
-            sleep(TIE_PAUSE.max(tied_for / 3)).await;
+            let shortest = if self.expects_holder {
+                LONG_TIE_PAUSE
+            } else {
+                TIE_PAUSE
+            };
+            sleep(shortest.max(tied_for / 3)).await;
         }
         self.has_asked_again = true;
         let replies = claim.takes();

@@ -155,7 +155,14 @@ impl PendingMarker {
         };
         let mut claim = attempt::send_to_all(&target, Action::Restore(life));
         let wait = progress.attempt_timeout();
-        if let Err(refusal) = attempt::count_votes(&mut claim, &marker.terms, wait, false).await {
+        if let Err(refusal) = attempt::count_votes(
+            &mut claim,
+            &marker.terms,
+            wait,
+            attempt::TieBreak::default(),
+        )
+        .await
+        {
             return Err(claim.refused(refusal, claim.report(), &marker.name, marker.terms));
         }
         let limit = progress.round_timeout(masters, ttl.as_duration());

@@ -79,6 +79,10 @@ pub(crate) const LONGEST_BACKLOG_ALLOWANCE: Duration = secs(2);
 /// The pause before the second and later retries in a tie. Most ties are over by then.
 pub(crate) const TIE_PAUSE: Duration = ms(1);
 
+/// The same pause for a request that keeps being refused. Two of these cover a whole tie-break on
+/// near masters.
+pub(crate) const LONG_TIE_PAUSE: Duration = SCHEDULING_DELAY;
+
 /// The losers of a tie have released their keys after this time, plus their round trips.
 pub(crate) const LONGEST_TIE: Duration = SHORT_TIMEOUT.saturating_mul(2);
 

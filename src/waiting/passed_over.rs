@@ -14,6 +14,10 @@ use crate::settings::timing::PASSED_OVER_FOR;
 /// A waiter is *passed over* if its turn has come this often, and it still lacks the lock.
 const MISSED_TURNS: u8 = 2;
 
+/// After this many turns, the other queues have not helped. The turns probably come from masters that
+/// the holder lacks, where the waiters wake each other.
+const FUTILE_TURNS: u8 = 6;
+
 /// What one waiter has seen of its turns.
 #[derive(Default)]
 pub(super) struct Turns {
@@ -77,6 +81,10 @@ impl Turns {
         let may_be_leftover = self.suspects_leftover && !is_key_confirmed;
         self.has_joined_all = may_be_leftover || self.is_passed_over(waited);
         self.has_joined_all
+    }
+
+    pub(super) fn are_futile(&self) -> bool {
+        self.count >= FUTILE_TURNS
     }
 
     /// Whether the latest turn may be one in another master's queue.

@@ -84,8 +84,9 @@ pub(super) struct JoinPlan {
     pub(super) is_poll: bool,
     /// Join the other masters' queues too (`passed_over.rs`).
     pub(super) joins_all: bool,
-    /// The masters that `joins_all` leaves out: those that did not refuse, if the holder wakes nobody.
-    /// On a master that lacks the key, waiters would keep waking each other.
+    /// The masters that `joins_all` leaves out: those that did not refuse, if the holder wakes nobody
+    /// or many turns have been futile. On a master that lacks the key, waiters would keep waking each
+    /// other.
     pub(super) left_out: MasterSet,
     /// Also join the queue of those who have left a slow master. Turns in the slow queue come too
     /// rarely to show that the waiter is passed over.
@@ -249,6 +250,13 @@ impl WaiterState {
             // The processes in another queue would not wait for a slow master to confirm this turn.
             StepResult::Woken if self.all_masters.len() > 1 && self.turns.may_be_elsewhere() => {
                 Step::Try(Trigger::Retry)
+            }
+            // A fair waiter that has left a master for its false alarms returns only at its next poll.
+            StepResult::Begin
+                if context.is_fair
+                    && self.candidates.is_some_and(|some| some != self.all_masters) =>
+            {
+                self.begin(self.refusers, context)
             }
             // The first fair waiter would lose its turn in a backoff. So if its attempt has found no
             // quorum, as in a stall, it joins once more.
@@ -497,7 +505,9 @@ impl WaiterState {
                 .turns
                 .begin_join(context.waited, context.is_key_confirmed),
             left_out: match self.refusers {
-                Some(refusers) if self.holder_wakes_nobody => self.all_masters.without(refusers),
+                Some(refusers) if self.holder_wakes_nobody || self.turns.are_futile() => {
+                    self.all_masters.without(refusers)
+                }
                 _ => MasterSet::default(),
             },
             joins_second: context.is_queue_slow

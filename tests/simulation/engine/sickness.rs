@@ -23,8 +23,8 @@ const INTERVAL: Duration = ms(1_500);
 const SICK_FOR: Duration = ms(9_000);
 
 /// The token of a client that is gone, and the channel of that client.
-const LEFTOVER: &str = "0123456789ab0123456789ab81234567890123456789";
-const ITS_CHANNEL: &str = "redquorum:0123456789ab";
+pub(crate) const LEFTOVER: &str = "0123456789ab0123456789ab81238567890123456789";
+pub(crate) const ITS_CHANNEL: &str = "redquorum:0123456789ab";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Sickness {

@@ -11,10 +11,9 @@ use tokio::time::sleep;
 use super::{connect, play, queue, run_everywhere};
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{START, first_result};
+use crate::engine::sickness::LEFTOVER;
 use crate::scenarios::two_clients;
 use crate::workload::lock_spec::Kind;
-
-const LEFTOVER: &str = "0123456789ab0123456789ab81234567890123456789";
 
 /// When the waiter asks, counted from the holder's request.
 const ASKED: Duration = ms(100);

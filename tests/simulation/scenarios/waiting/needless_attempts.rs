@@ -1,12 +1,14 @@
 //! A waiter makes no attempts while the lock stays busy, also if masters slow down (P3).
 
-use redquorum::{LockError, Redlock};
+use redquorum::{LockError, Redlock, Wait};
 use redquorum_test_support::kind::Kind::{Resume, Shared};
 use tokio::time::sleep;
 
 use super::{SETTLE, connect, delay_newest, hold, hold_plain, play};
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::{LATENCY, START, first_result, healthy};
+use crate::engine::harness::{LATENCY, START, Simulation, first_result, healthy, setting};
+use crate::engine::sickness::{ITS_CHANNEL, LEFTOVER};
+use crate::workload::setting::Setting;
 
 /// A wait begins and ends with an attempt.
 fn assert_was_idle(error: &LockError) {
@@ -94,6 +96,48 @@ fn p3_waiters_behind_such_a_holder_do_not_keep_waking_each_other() {
                 assert!(is_rare, "m{free} is free: {error:?}");
             }
         });
+    }
+}
+
+/// The queue's master keeps calling the lock free, and each attempt runs a whole tie-break. The check
+/// of P3 counts the commands for `r0`.
+#[test]
+fn p3_waiters_keep_to_the_limit_on_commands_behind_a_holder_that_lacks_the_queues_master() {
+    enum Request {
+        Fair,
+        Reader,
+        Plain,
+    }
+    use Request::*;
+    let cases = [(3, 0, 4), (5, 3, 2), (5, 4, 6)];
+    for (masters, first, clients) in cases {
+        for token in ["theirs", LEFTOVER] {
+            for mix in [&[Fair][..], &[Reader], &[Fair, Reader, Plain]] {
+                let mut sim = Simulation::new(Setting {
+                    clients,
+                    latency: (ms(1), ms(2)),
+                    ..setting(masters)
+                });
+                let its_masters = sim.world.masters.iter().cycle().skip(first);
+                for master in its_masters.take(masters / 2 + 1) {
+                    master.subscribe_for_good(ITS_CHANNEL);
+                    master.plant("r0", token);
+                }
+                let waiters = Vec::from_iter((0..clients).map(|client| {
+                    sim.start(client, async move |redlock| {
+                        sleep(ms(37) * client as u32).await;
+                        let request = redlock.lock("r0").wait(Wait::Forever);
+                        match mix[client % mix.len()] {
+                            Fair => drop(request.fair().await),
+                            Reader => drop(request.shared().await),
+                            Plain => drop(request.await),
+                        }
+                    })
+                }));
+                sim.run_until(5_000);
+                assert!(waiters.iter().all(|waiter| waiter.is_empty()));
+            }
+        }
     }
 }
 
