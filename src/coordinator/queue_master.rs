@@ -6,14 +6,14 @@
 //!
 //! | the master | other requests | fair requests |
 //! |---|---|---|
-//! | is far, or a little slow | stay | stay |
-//! | has become much slower than a quorum | leave | stay, because a busy client can measure that wrongly |
+//! | is up to 300 ms away, or a little slow | stay | stay |
+//! | is much slower than a quorum, and distance does not explain that | leave | stay, because a busy client can measure that wrongly |
 //! | is late | leave after the short timeout | leave after 400 ms, or after 2 s if the others are no quorum |
 //! | refuses writes | leave | leave |
 //!
-//! Clients can still disagree. For example, a new client takes a slow master for a distant one. So
-//! a waiter joins a [second](Choice::second) queue beside a slow one, and all queues if it keeps
-//! being passed over (`waiting/passed_over.rs`).
+//! Clients can still disagree. For example, a new client takes a master that is 200 ms slow for
+//! a distant one. So a waiter joins a [second](Choice::second) queue beside a slow one, and all
+//! queues if it keeps being passed over (`waiting/passed_over.rs`).
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,8 @@ use std::time::Duration;
 use crate::core::{MasterSet, Quorum, lead};
 use crate::master::queue::QueueServer;
 use crate::settings::timing::{
-    FAIR_PATIENCE, FAIR_PATIENCE_WITHOUT_QUORUM, JOIN_TIMEOUT, SHORT_TIMEOUT, reply_timeout,
+    FAIR_PATIENCE, FAIR_PATIENCE_WITHOUT_QUORUM, JOIN_TIMEOUT, LONGEST_DISTANCE, SHORT_TIMEOUT,
+    reply_timeout,
 };
 
 /// What a client knows of its masters.
@@ -71,7 +72,7 @@ impl QueueServers<'_> {
             lead(usable, key)
         };
         let master = first_without(&|server| {
-            server.refuses_writes || !keeps_order && self.has_become_slow(server)
+            server.refuses_writes || !keeps_order && self.is_slow_for_its_distance(server)
         })
         .or_else(|| first_without(&|_| false))?;
         let server = self.servers[master].as_ref()?;
@@ -92,8 +93,10 @@ impl QueueServers<'_> {
         })
     }
 
-    fn has_become_slow(&self, server: &QueueServer) -> bool {
-        is_much_slower(server, server.shortest_round_trip) && self.is_slow(server)
+    /// Whether the server is slow, and its distance does not explain that.
+    fn is_slow_for_its_distance(&self, server: &QueueServer) -> bool {
+        let was_faster = is_much_slower(server, server.shortest_round_trip);
+        (was_faster || server.round_trip > LONGEST_DISTANCE) && self.is_slow(server)
     }
 
     /// Whether the server is much slower than a quorum.

@@ -343,6 +343,10 @@ pub(crate) const WAKE_REACTION: Duration = ms(200);
 /// usually takes longer. Then it queues on the next master.
 pub(crate) const JOIN_TIMEOUT: Duration = ms(100);
 
+/// The longest round trip that distance usually explains. A master that takes longer than this, and
+/// much longer than a quorum, counts as sick even for a client that has never known it faster.
+pub(crate) const LONGEST_DISTANCE: Duration = ms(300);
+
 /// How long a fair request waits for a master, or for a woken process, before it goes on without
 /// them and loses the order. That allows for a round trip of 300 ms.
 pub(crate) const FAIR_PATIENCE: Duration = ms(400);

@@ -57,6 +57,8 @@ fn p3_waiters_leave_a_master_only_for_a_reason_that_the_others_see_too() {
         (near, near, (0, None), (0, None)),
         (server(1, 40), near, (0, None), (0, None)),
         (far, near, (0, Some(1)), (0, Some(1))),
+        (server(400, 400), near, (1, None), (0, Some(1))),
+        (server(400, 400), server(400, 400), (0, None), (0, None)),
         (near, far, (0, None), (0, None)),
         (server(1, 200), near, (1, None), (0, Some(1))),
         (server(1, 200), far, (0, None), (0, None)),

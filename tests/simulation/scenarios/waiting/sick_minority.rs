@@ -72,16 +72,34 @@ fn p3_clients_that_have_never_known_a_slow_master_healthy_are_not_starved() {
 #[test]
 fn p3_many_new_clients_of_a_slow_master_are_not_overtaken_and_keep_the_lock_busy() {
     use Load::*;
-    for load in [Plain, MinHold, ReadWrite, OneOf, LockAll] {
+    let loads = [Plain, MinHold, ReadWrite, OneOf, LockAll].into_iter();
+    // A minimum hold allows 250 turns. At 280 ms, the new clients stay in the slow queue.
+    for (load, delay, fewest) in loads.flat_map(|load| [(load, 280, 125), (load, 350, 150)]) {
         let plan = Plan {
             latecomers: 6,
             section: ms(10),
-            ..beside(load, &[Sickness::Slow(ms(350))])
+            ..beside(load, &[Sickness::Slow(ms(delay))])
         };
         for seed in 0..3 {
             let turns = run_with_seed(seed, &plan).recent();
-            assert!(load != MinHold || turns >= 150, "seed {seed}: {turns}");
+            assert!(load != MinHold || turns >= fewest, "seed {seed}: {turns}");
         }
+    }
+}
+
+/// No distance explains such a round trip, so new clients leave that master as the others have.
+#[test]
+fn p3_new_clients_of_a_very_slow_master_queue_with_the_others() {
+    for (load, delay) in [(Load::Plain, 400), (Load::OneOf, 400), (Load::LockAll, 490)] {
+        let plan = Plan {
+            clients: 4,
+            latecomers: 2,
+            tasks: 2,
+            section: ms(10),
+            ..beside(load, &[Sickness::Slow(ms(delay))])
+        };
+        let longest = run(&plan).longest_wait();
+        assert!(longest < ms(delay), "{load:?}: {longest:?}");
     }
 }
 
@@ -89,14 +107,14 @@ fn p3_many_new_clients_of_a_slow_master_are_not_overtaken_and_keep_the_lock_busy
 /// there would be 12 turns in five seconds.
 #[test]
 fn p3_the_tasks_of_new_clients_of_a_slow_master_do_not_keep_splitting_the_votes() {
-    let plan = Plan {
-        clients: 6,
-        latecomers: 4,
-        tasks: 3,
-        section: ms(5),
-        ..beside(Load::Plain, &[Sickness::Slow(ms(400))])
-    };
-    for seed in [1, 2] {
+    for (seed, delay) in [(1, 280), (2, 280), (1, 400), (2, 400)] {
+        let plan = Plan {
+            clients: 6,
+            latecomers: 4,
+            tasks: 3,
+            section: ms(5),
+            ..beside(Load::Plain, &[Sickness::Slow(ms(delay))])
+        };
         let turns = run_with_seed(seed, &plan).recent();
         assert!(turns >= 80, "seed {seed}: {turns}");
     }
