@@ -71,10 +71,11 @@ impl ServerClock {
         });
     }
 
-    /// The latest time that the clock can show now. `None` before the first reading.
+    /// The earliest and the latest time that the clock can show now. `None` before the first reading.
     #[cfg(feature = "redis")]
-    pub(crate) fn latest(&self, now: Moment) -> Option<Duration> {
-        Some(self.bounds?.advanced_to(now).latest)
+    pub(crate) fn range(&self, now: Moment) -> Option<(Duration, Duration)> {
+        let bounds = self.bounds?.advanced_to(now);
+        Some((bounds.earliest, bounds.latest))
     }
 
     /// Whether the readings show that the clock was set forwards or backwards.

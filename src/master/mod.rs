@@ -125,8 +125,8 @@ pub(crate) trait Master: Send + Sync {
     /// from a lock's queue.
     fn queue_server(&self) -> Option<queue::QueueServer>;
 
-    /// The latest time that the server's clock can show now, since the Unix epoch.
-    fn server_time(&self) -> Option<Duration> {
+    /// The earliest and the latest time that the server's clock can show now, since the Unix epoch.
+    fn server_time(&self) -> Option<(Duration, Duration)> {
         None
     }
 

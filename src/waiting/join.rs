@@ -400,8 +400,17 @@ impl<'a> Joiner<'a> {
         let mut waited = self.began.elapsed();
         let order = keeps_order.then(|| {
             // The position of a fair request must not depend on how long its joins take to arrive.
-            waited += master.shortest_round_trip() / 2;
-            let sent_at = master.server_time().map(|time| time.as_millis() as u32);
+            // The script measures that from the latest time that its clock may show now, so it
+            // misses about half of the doubt about that clock.
+            let clock = master.server_time();
+            let doubt = clock.map_or(Duration::ZERO, |(earliest, latest)| {
+                latest.saturating_sub(earliest)
+            });
+            let round_trip = master
+                .queue_server()
+                .map_or(Duration::ZERO, |server| server.round_trip);
+            waited += doubt.min(round_trip).max(master.shortest_round_trip()) / 2;
+            let sent_at = clock.map(|(_, latest)| latest.as_millis() as u32);
             FairOrder {
                 reaction_millis: self.reaction_millis,
                 sent_at: sent_at.and_then(NonZeroU32::new),

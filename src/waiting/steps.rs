@@ -152,6 +152,13 @@ pub(super) struct StepContext {
     pub(super) is_queue_slow: bool,
 }
 
+impl StepContext {
+    /// See [`JoinPlan::joins_second`].
+    fn needs_second_queue(&self) -> bool {
+        self.is_queue_slow && !self.is_fair && self.waited >= PASSED_OVER_FOR
+    }
+}
+
 /// What one request has learned while it waits.
 #[derive(Default)]
 pub(super) struct WaiterState {
@@ -228,8 +235,11 @@ impl WaiterState {
         match access {
             Access::Exclusive | Access::Shared => match self.step_for_lock(result, context) {
                 // A reader that has missed its turns gives way no longer. The queues that it would
-                // have to be first in may never agree.
-                Step::Try(_) if self.turns.is_passed_over(context.waited) => {
+                // have to be first in may never agree. The same goes for one that is in two queues.
+                Step::Try(_)
+                    if self.turns.is_passed_over(context.waited)
+                        || context.needs_second_queue() =>
+                {
                     Step::Try(Trigger::IgnoringQueue)
                 }
                 step => step,
@@ -510,9 +520,7 @@ impl WaiterState {
                 }
                 _ => MasterSet::default(),
             },
-            joins_second: context.is_queue_slow
-                && !context.is_fair
-                && context.waited >= PASSED_OVER_FOR,
+            joins_second: context.needs_second_queue(),
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),
             tracked_permit: self.tracked_permit,

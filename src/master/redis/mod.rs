@@ -146,7 +146,7 @@ impl Master for RedisMaster {
         self.link.queue_server()
     }
 
-    fn server_time(&self) -> Option<Duration> {
+    fn server_time(&self) -> Option<(Duration, Duration)> {
         self.link.server_time()
     }
 

@@ -292,9 +292,9 @@ impl Link {
         })
     }
 
-    pub(crate) fn server_time(&self) -> Option<Duration> {
+    pub(crate) fn server_time(&self) -> Option<(Duration, Duration)> {
         let session = self.queue().session.clone()?;
-        lock(&session.status.clock).latest(self.master_info.eligibility.clock.now())
+        lock(&session.status.clock).range(self.master_info.eligibility.clock.now())
     }
 
     /// Like `session`, but waits for a connection in progress. Also waits for a silent connection,

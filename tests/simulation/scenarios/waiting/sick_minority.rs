@@ -87,6 +87,31 @@ fn p3_many_new_clients_of_a_slow_master_are_not_overtaken_and_keep_the_lock_busy
     }
 }
 
+/// An old client's estimate of the server's clock grows vague, and hides how long its joins travel.
+#[test]
+fn p3_fair_requests_of_old_and_new_clients_of_a_slow_master_keep_their_order() {
+    run(&Plan {
+        clients: 6,
+        latecomers: 4,
+        tasks: 3,
+        section: ms(5),
+        ..beside(Load::FairMinHold, &[Sickness::Slow(ms(250))])
+    });
+}
+
+/// When its turn comes in the second queue, it would give way to those in the slow one.
+#[test]
+fn p3_a_new_reader_of_a_slow_master_is_not_overtaken() {
+    let plan = Plan {
+        clients: 6,
+        latecomers: 4,
+        tasks: 3,
+        section: ms(5),
+        ..beside(Load::ReadWrite, &[Sickness::Slow(ms(290))])
+    };
+    run_with_seed(2, &plan);
+}
+
 /// No distance explains such a round trip, so new clients leave that master as the others have.
 #[test]
 fn p3_new_clients_of_a_very_slow_master_queue_with_the_others() {
