@@ -13,7 +13,8 @@
 //!
 //! Clients can still disagree. For example, a new client takes a master that is 200 ms slow for
 //! a distant one. So a waiter joins a [second](Choice::second) queue beside a slow one, and all
-//! queues if it keeps being passed over (`waiting/passed_over.rs`).
+//! queues if it keeps being passed over (`waiting/passed_over.rs`). A fair request only keeps its
+//! place in the second queue, unless the slow master takes over 300 ms ([`Pace`]).
 
 #[cfg(test)]
 mod tests;
@@ -44,12 +45,24 @@ pub(crate) struct Choice {
     /// Where other requests may be queueing, because `master` is slow. So that they don't pass it, a
     /// fair request queues there too, and so does any other once it has waited for long.
     pub(crate) second: Option<usize>,
+    pub(crate) pace: Pace,
     /// After this time, the master's reply is late.
     pub(crate) timeout: Duration,
     /// How much longer to wait for a late reply, before moving on.
     pub(crate) patience: Duration,
     /// How long a process in this queue may take to react to a wake-up, if it keeps the order.
     pub(crate) reaction_time: Duration,
+}
+
+/// How fast a queue's master is, compared with a quorum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Pace {
+    #[default]
+    Usual,
+    /// The master is so much slower that there is a [second](Choice::second) queue.
+    Slow,
+    /// It is also too slow for P3's order, so even fair requests take their turns in that queue.
+    TooSlowForOrder,
 }
 
 impl QueueServers<'_> {
@@ -78,7 +91,13 @@ impl QueueServers<'_> {
         let server = self.servers[master].as_ref()?;
         let second = self
             .is_slow(server)
-            .then(|| first_without(&|other| other.refuses_writes || self.is_slow(other)));
+            .then(|| first_without(&|other| other.refuses_writes || self.is_slow(other)))
+            .flatten();
+        let pace = match second {
+            None => Pace::Usual,
+            Some(_) if server.round_trip > LONGEST_DISTANCE => Pace::TooSlowForOrder,
+            Some(_) => Pace::Slow,
+        };
 
         let timeout = server
             .reply_timeout
@@ -86,7 +105,8 @@ impl QueueServers<'_> {
         let patience = self.fair_patience(master, server).saturating_sub(timeout);
         Some(Choice {
             master,
-            second: second.flatten(),
+            second,
+            pace,
             timeout,
             patience: patience * u32::from(keeps_order),
             reaction_time: reaction_time(server),

@@ -42,7 +42,7 @@ use super::steps::{JoinPlan, OTHER_MASTERS_READ_INTERVAL, StepResult};
 use super::{Access, Place};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{LocalQueue, WakeSource};
-use crate::coordinator::queue_master::Choice;
+use crate::coordinator::queue_master::{Choice, Pace};
 use crate::core::MasterSet;
 use crate::format::permits;
 use crate::format::token::Token;
@@ -50,7 +50,8 @@ use crate::master::queue::{Advice, FairOrder, FreePermits, Join, Score};
 use crate::master::{Action, Command, Fault, Need};
 use crate::round::replies::Replies;
 use crate::settings::timing::{
-    POLL_INTERVAL, SHORTEST_PROBE_PAUSE, TRACKING_BURST, TRACKING_INTERVAL,
+    JOIN_TIMEOUT, PASSED_OVER_FOR, POLL_INTERVAL, SHORTEST_PROBE_PAUSE, TRACKING_BURST,
+    TRACKING_INTERVAL,
 };
 
 /// The state that one request keeps between its joins.
@@ -65,8 +66,8 @@ pub(super) struct Joiner<'a> {
     pub(super) min_timeout: Duration,
     /// How long a woken process in the last queue may take to react, if the queue keeps the order.
     pub(super) reaction_millis: u16,
-    /// The master of the last queue is much slower than a quorum.
-    pub(super) is_queue_slow: bool,
+    /// The pace of the last queue's master.
+    last_pace: Option<Pace>,
     /// The join that was sent to the first master that did not answer in time. If that master still
     /// answers, the waiter moves back to its queue.
     late_join: Option<Box<Replies>>,
@@ -92,12 +93,26 @@ impl<'a> Joiner<'a> {
             began: now,
             min_timeout: Duration::ZERO,
             reaction_millis: 0,
-            is_queue_slow: false,
+            last_pace: None,
             late_join: None,
             first_queued_at: None,
             tracking_master: None,
             next_tracking: now,
             key_confirmed_at: None,
+        }
+    }
+
+    /// The pace of the queue's master. A request that has `waited` for long behind other tasks of its
+    /// process needs that for its first join already.
+    pub(super) fn queue_pace(&self, waited: Duration, is_fair: bool) -> Pace {
+        match self.last_pace {
+            Some(pace) => pace,
+            None if waited < PASSED_OVER_FOR => Pace::Usual,
+            None => {
+                let every = self.masters.every();
+                let choice = self.masters.choose_queue(self.key, every, is_fair);
+                choice.map_or(Pace::Usual, |choice| choice.pace)
+            }
         }
     }
 
@@ -140,7 +155,7 @@ impl<'a> Joiner<'a> {
         while let Some(choice) = choose(plan.candidates) {
             let master = choice.master;
             self.reaction_millis = choice.reaction_time.as_millis() as u16;
-            self.is_queue_slow = choice.second.is_some();
+            self.last_pace = Some(choice.pace);
             let _tracking = self.track_key(place, master, &plan);
             let join = self.join_request(master, keeps_order, &plan);
             let action = self.join_action(place, join, plan.unresponsive_score.take());
@@ -154,12 +169,21 @@ impl<'a> Joiner<'a> {
 
             let limit = choice.timeout.max(self.min_timeout);
             let second = choice.second.filter(|_| plan.joins_second);
-            let turn = turn_elsewhere(others.iter().zip(&mut other_replies), second, limit);
+            let turn = async {
+                let turn =
+                    turn_elsewhere(others.iter().zip(&mut other_replies), second, limit).await;
+                if keeps_order {
+                    second.filter(|_| choice.pace == Pace::TooSlowForOrder)?;
+                    // If a busy client has measured the pace wrongly, the master answers meanwhile.
+                    sleep(JOIN_TIMEOUT).await;
+                }
+                turn
+            };
             let is_on_time = tokio::select! {
                 biased;
                 is_on_time = reply.await_replies(limit, |_| true) => is_on_time,
                 // That turn would be over before a slow master has answered, and no wake-up follows.
-                Some(advice) = turn, if !keeps_order => {
+                Some(advice) = turn => {
                     other_replies.push(reply);
                     other_replies.into_iter().for_each(Replies::settle_in_background);
                     return StepResult::Advised(advice, false);
@@ -434,6 +458,9 @@ impl<'a> Joiner<'a> {
 
 /// Returns the first reply to these masters' joins that gives the waiter a turn. A free key counts
 /// only on the `second` queue's master: elsewhere, the holder may just have failed to get it.
+///
+/// A late master is reported, so that its link measures it again. One slow master raises all other
+/// timeouts, so nothing else would show that a second one has become slow.
 async fn turn_elsewhere(
     joins: impl Iterator<Item = (usize, &mut Replies)>,
     second: Option<usize>,
@@ -442,7 +469,12 @@ async fn turn_elsewhere(
     let turns = FuturesUnordered::new();
     for (master, join) in joins {
         turns.push(async move {
-            join.await_replies(limit, |_| true).await;
+            let usual = join.masters().all[master].reply_timeout().max(JOIN_TIMEOUT);
+            if !join.await_replies(usual.min(limit), |_| true).await {
+                join.report_overdue(join.elapsed(), Need::Optional);
+                join.await_replies(limit.saturating_sub(usual), |_| true)
+                    .await;
+            }
             join.advice().filter(|advice| match advice {
                 Advice::HoldEnds { .. } => true,
                 Advice::Free => second == Some(master),

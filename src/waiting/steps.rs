@@ -19,6 +19,7 @@ use std::time::Duration;
 use super::passed_over::Turns;
 use super::{Access, Trigger};
 use crate::coordinator::local_queue::Turn;
+use crate::coordinator::queue_master::Pace;
 use crate::core::MasterSet;
 use crate::master::queue::{Advice, FreePermits, Score};
 use crate::settings::timing::{PASSED_OVER_FOR, POLL_INTERVAL};
@@ -148,14 +149,18 @@ pub(super) struct StepContext {
     pub(super) is_behind: bool,
     /// A quorum has reported a holder that wakes nobody, within [`OTHER_MASTERS_READ_INTERVAL`].
     pub(super) is_key_confirmed: bool,
-    /// The queue's master is much slower than a quorum.
-    pub(super) is_queue_slow: bool,
+    pub(super) queue_pace: Pace,
 }
 
 impl StepContext {
     /// See [`JoinPlan::joins_second`].
     fn needs_second_queue(&self) -> bool {
-        self.is_queue_slow && !self.is_fair && self.waited >= PASSED_OVER_FOR
+        let is_too_slow = match self.queue_pace {
+            Pace::Usual => false,
+            Pace::Slow => !self.is_fair,
+            Pace::TooSlowForOrder => true,
+        };
+        is_too_slow && self.waited >= PASSED_OVER_FOR
     }
 }
 

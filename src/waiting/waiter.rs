@@ -15,6 +15,7 @@ use super::steps::{JoinPlan, Step, StepContext, StepResult, WaiterState};
 use super::{Access, Place, Trigger, fair};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{LocalQueue, Turn};
+use crate::coordinator::queue_master::Pace;
 use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::master::read::{Content, Query};
@@ -125,8 +126,9 @@ impl<'a> Waiter<'a> {
                 StepResult::NoQueue | StepResult::BackedOff => self.is_behind = Some(false),
                 _ => {}
             }
+            let waited = self.joiner.began.elapsed();
             let context = StepContext {
-                waited: self.joiner.began.elapsed(),
+                waited,
                 reaction_time: if progress.limits.is_fair {
                     Duration::from_millis(self.joiner.reaction_millis.into())
                 } else {
@@ -136,7 +138,7 @@ impl<'a> Waiter<'a> {
                 has_tried: progress.attempts() > 0,
                 is_fair: progress.limits.is_fair,
                 is_behind: self.is_behind == Some(true),
-                is_queue_slow: self.joiner.is_queue_slow,
+                queue_pace: self.joiner.queue_pace(waited, progress.limits.is_fair),
                 is_key_confirmed: self.joiner.is_key_confirmed(),
             };
             if context.is_fair && matches!(result, StepResult::NoQueue) {
@@ -148,7 +150,7 @@ impl<'a> Waiter<'a> {
             }
             // Any step may take a distant master's round trip, and no later task may pass meanwhile.
             // Beside a slow master, attempts that split the other masters' votes must wait for it.
-            if (context.is_fair || context.is_queue_slow) && place.is_head() {
+            if (context.is_fair || context.queue_pace != Pace::Usual) && place.is_head() {
                 place.with_queue(|queue| queue.confirm_head_is_active(POLL_INTERVAL));
             }
             result = match self.state.step(self.joiner.access, result, context) {

@@ -40,8 +40,8 @@ struct Request {
     client: usize,
     asked: Duration,
     served: Option<Duration>,
-    /// When the request became the earliest of its process.
-    first_since: Option<Duration>,
+    /// The request is the earliest of its process.
+    is_first: bool,
     overtakers: usize,
 }
 
@@ -75,7 +75,7 @@ impl Turns {
             client,
             asked: now(),
             served: None,
-            first_since: is_first.then(now),
+            is_first,
             overtakers: 0,
         });
         requests.len() - 1
@@ -95,8 +95,7 @@ impl Turns {
         let waiting = requests.iter_mut().filter(|other| other.served.is_none());
         let mut next_of_process = None;
         for other in waiting {
-            let is_much_later = |since| since + LONGEST_IDLE <= asked;
-            other.overtakers += usize::from(other.first_since.is_some_and(is_much_later));
+            other.overtakers += usize::from(other.is_first && other.asked + LONGEST_IDLE <= asked);
             let why = if other.overtakers > MOST_OVERTAKEN {
                 Some("later requests keep overtaking it".to_owned())
             } else {
@@ -114,7 +113,7 @@ impl Turns {
             }
         }
         if let Some(next) = next_of_process {
-            next.first_since.get_or_insert(now());
+            next.is_first = true;
         }
     }
 

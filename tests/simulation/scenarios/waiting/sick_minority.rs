@@ -87,28 +87,51 @@ fn p3_many_new_clients_of_a_slow_master_are_not_overtaken_and_keep_the_lock_busy
     }
 }
 
-/// An old client's estimate of the server's clock grows vague, and hides how long its joins travel.
-#[test]
-fn p3_fair_requests_of_old_and_new_clients_of_a_slow_master_keep_their_order() {
-    run(&Plan {
+/// Six processes with three tasks each and very short sections. Four start beside the slow master.
+fn crowd_beside(load: Load, sicknesses: &[Sickness]) -> Plan {
+    Plan {
         clients: 6,
         latecomers: 4,
         tasks: 3,
         section: ms(5),
-        ..beside(Load::FairMinHold, &[Sickness::Slow(ms(250))])
-    });
+        ..beside(load, sicknesses)
+    }
+}
+
+/// Their second queue is on the master that becomes slow next, and the others leave it.
+#[test]
+fn p3_new_clients_of_a_slow_master_notice_a_second_one() {
+    for (load, delay, seed) in [(Load::Plain, 200, 1), (Load::PartlyFair, 200, 0)] {
+        run_with_seed(seed, &crowd_beside(load, &[Sickness::Slow(ms(delay)); 2]));
+    }
+}
+
+#[test]
+fn p3_a_task_that_has_waited_behind_others_joins_the_second_queue_at_once() {
+    for (load, seed) in [(Load::MinHold, 2), (Load::ReadWrite, 0)] {
+        run_with_seed(seed, &crowd_beside(load, &[Sickness::Slow(ms(290)); 2]));
+    }
+}
+
+/// The others don't wait for so long in the second queue while the slow master confirms a turn.
+#[test]
+fn p3_fair_requests_beside_a_very_slow_master_are_not_overtaken_by_others() {
+    for (delay, seed) in [(400, 0), (500, 1)] {
+        let sicknesses = [Sickness::Slow(ms(delay)); 2];
+        run_with_seed(seed, &crowd_beside(Load::PartlyFair, &sicknesses));
+    }
+}
+
+/// An old client's estimate of the server's clock grows vague, and hides how long its joins travel.
+#[test]
+fn p3_fair_requests_of_old_and_new_clients_of_a_slow_master_keep_their_order() {
+    run(&crowd_beside(Load::FairMinHold, &[Sickness::Slow(ms(250))]));
 }
 
 /// When its turn comes in the second queue, it would give way to those in the slow one.
 #[test]
 fn p3_a_new_reader_of_a_slow_master_is_not_overtaken() {
-    let plan = Plan {
-        clients: 6,
-        latecomers: 4,
-        tasks: 3,
-        section: ms(5),
-        ..beside(Load::ReadWrite, &[Sickness::Slow(ms(290))])
-    };
+    let plan = crowd_beside(Load::ReadWrite, &[Sickness::Slow(ms(290))]);
     run_with_seed(2, &plan);
 }
 
@@ -133,13 +156,7 @@ fn p3_new_clients_of_a_very_slow_master_queue_with_the_others() {
 #[test]
 fn p3_the_tasks_of_new_clients_of_a_slow_master_do_not_keep_splitting_the_votes() {
     for (seed, delay) in [(1, 280), (2, 280), (1, 400), (2, 400)] {
-        let plan = Plan {
-            clients: 6,
-            latecomers: 4,
-            tasks: 3,
-            section: ms(5),
-            ..beside(Load::Plain, &[Sickness::Slow(ms(delay))])
-        };
+        let plan = crowd_beside(Load::Plain, &[Sickness::Slow(ms(delay))]);
         let turns = run_with_seed(seed, &plan).recent();
         assert!(turns >= 80, "seed {seed}: {turns}");
     }
