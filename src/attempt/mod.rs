@@ -33,6 +33,7 @@ pub(crate) async fn run(
     on_sent: impl FnOnce(),
 ) -> Result<(Box<Claim>, Lease), LockError> {
     let terms = &target.terms;
+    let ignores_queue = matches!(take, Action::TakeShared(_, None));
 
     // 1. Read the clock, and send the command to all masters in parallel.
     let mut claim = send_to_all(target, take);
@@ -42,6 +43,8 @@ pub(crate) async fn run(
     // 2. Count the grants, until a quorum is reached or is out of reach.
     let wait = progress.attempt_timeout();
     let outcome = match count_votes(&mut claim, terms, wait, TieBreak::of(progress)).await {
+        // A reader that ignores the queue need not wait for the queue's master, which may be slow.
+        Ok(lease) if ignores_queue => Ok(lease),
         Ok(lease) => finish_read_or_fenced_lock(&mut claim, lease, terms, wait).await,
         Err(refusal) => Err((refusal, claim.takes().report())),
     };

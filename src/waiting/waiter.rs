@@ -244,12 +244,12 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// A release in this process is not this waiter's turn if another process is ahead. An attempt
-    /// would follow right behind that release, and always win. So the waiter joins again.
+    /// A release in this process is not this waiter's turn if another process may be ahead. An
+    /// attempt would follow right behind that release, and always win. So the waiter joins again.
     fn wake_up(&self, place: &Place) -> StepResult {
         let is_local = place.with_queue(LocalQueue::take_local_release) == Some(true);
         let is_lock = !matches!(self.joiner.access, Access::OneOf(_));
-        if is_local && is_lock && self.is_behind == Some(true) {
+        if is_local && is_lock && self.is_behind != Some(false) {
             StepResult::Done
         } else {
             StepResult::Woken

@@ -135,6 +135,15 @@ fn p3_a_new_reader_of_a_slow_master_is_not_overtaken() {
     run_with_seed(2, &plan);
 }
 
+/// If one reader's release counted as the turn of the next in its process, their locks would overlap.
+#[test]
+fn p3_new_readers_of_a_slow_master_do_not_starve_a_writer() {
+    let plan = crowd_beside(Load::OneWriter, &[Sickness::Slow(ms(290))]);
+    for seed in [1, 2] {
+        run_with_seed(seed, &plan);
+    }
+}
+
 /// No distance explains such a round trip, so new clients leave that master as the others have.
 #[test]
 fn p3_new_clients_of_a_very_slow_master_queue_with_the_others() {
