@@ -210,6 +210,10 @@ impl<'a> Joiner<'a> {
                 None if has_answered => {}
                 None => {
                     masters.all[master].report_late_join();
+                    // If a slow master has raised the short timeout, no attempt finds this one late.
+                    if masters.short_timeout() > masters.settings.short_timeout().max(limit) {
+                        reply.report_overdue(reply.elapsed(), Need::Optional);
+                    }
                     expired_timeout = Some(limit + choice.patience);
                     self.late_join.get_or_insert_with(|| reply.into());
                     self.tracking_master = None;

@@ -180,6 +180,24 @@ fn a_master_that_has_become_much_slower_costs_no_turns() {
     }
 }
 
+/// The first slow master raises the short timeout, so only a late join shows the second.
+#[test]
+fn two_masters_that_have_become_much_slower_cost_no_turns() {
+    for (clients, tasks, section) in [(2, 3, 5), (4, 1, 10), (8, 1, 50)] {
+        let [healthy, sick] = [&[][..], &[Sickness::Slow(ms(200)); 2]].map(|sicknesses| {
+            let plan = Plan {
+                masters: 5,
+                clients,
+                tasks,
+                section: ms(section),
+                ..beside(Load::Plain, sicknesses)
+            };
+            run(&plan).recent()
+        });
+        assert!(10 * sick >= 9 * healthy, "{clients}: {sick} of {healthy}");
+    }
+}
+
 /// If the others avoided that master, the client beside it would queue alone.
 #[test]
 fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
