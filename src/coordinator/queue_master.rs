@@ -13,8 +13,8 @@
 //!
 //! Clients can still disagree. For example, a new client takes a master that is 200 ms slow for
 //! a distant one. So a waiter joins a [second](Choice::second) queue beside a slow one, and all
-//! queues if it keeps being passed over (`waiting/passed_over.rs`). A fair request only keeps its
-//! place in the second queue, unless the slow master takes over 300 ms ([`Pace`]).
+//! queues if it keeps being passed over (`waiting/passed_over.rs`). A fair request has a place in the
+//! second queue, but takes its turn there only if the slow master needs over 300 ms ([`Pace`]).
 
 #[cfg(test)]
 mod tests;

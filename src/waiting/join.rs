@@ -102,8 +102,8 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// The pace of the queue's master. A request that has `waited` for long behind other tasks of its
-    /// process needs that for its first join already.
+    /// The pace of the queue's master. Before the first join, it is looked up only if the request has
+    /// `waited` so long behind other tasks of its process that this join may go to a second queue.
     pub(super) fn queue_pace(&self, waited: Duration, is_fair: bool) -> Pace {
         match self.last_pace {
             Some(pace) => pace,
@@ -463,8 +463,8 @@ impl<'a> Joiner<'a> {
 /// Returns the first reply to these masters' joins that gives the waiter a turn. A free key counts
 /// only on the `second` queue's master: elsewhere, the holder may just have failed to get it.
 ///
-/// A late master is reported, so that its link measures it again. One slow master raises all other
-/// timeouts, so nothing else would show that a second one has become slow.
+/// A late master is reported, so that its link measures it again. One slow master raises the short
+/// timeout, so no attempt would show that a second one has become slow.
 async fn turn_elsewhere(
     joins: impl Iterator<Item = (usize, &mut Replies)>,
     second: Option<usize>,

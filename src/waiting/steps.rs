@@ -240,7 +240,7 @@ impl WaiterState {
         match access {
             Access::Exclusive | Access::Shared => match self.step_for_lock(result, context) {
                 // A reader that has missed its turns gives way no longer. The queues that it would
-                // have to be first in may never agree. The same goes for one that is in two queues.
+                // have to be first in may never agree. The same goes for one that needs two queues.
                 Step::Try(_)
                     if self.turns.is_passed_over(context.waited)
                         || context.needs_second_queue() =>
