@@ -299,6 +299,11 @@ impl LocalQueue {
         Some(number)
     }
 
+    /// Forgets the offered permits, which others have probably taken.
+    pub(crate) fn drop_offers(&mut self) {
+        self.offered_permits.clear();
+    }
+
     /// Records that the task has won the exclusive lock for `validity`, and makes it the head.
     pub(crate) fn become_holder(&mut self, task: &Task, validity: Duration) {
         self.make_head(task);

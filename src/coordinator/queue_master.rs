@@ -14,7 +14,8 @@
 //! Clients can still disagree. For example, a new client takes a master that is 200 ms slow for
 //! a distant one. So a waiter joins a [second](Choice::second) queue beside a slow one, and all
 //! queues if it keeps being passed over (`waiting/passed_over.rs`). A fair request has a place in the
-//! second queue, but takes its turn there only if the slow master needs over 300 ms ([`Pace`]).
+//! second queue, but takes its turn there only if the slow master needs over 300 ms ([`Pace`]). A
+//! request for a permit moves to the second queue instead, because a slow master's offers are stale.
 
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,11 @@ pub(crate) struct Choice {
     /// Where other requests may be queueing, because `master` is slow. So that they don't pass it, a
     /// fair request queues there too, and so does any other once it has waited for long.
     pub(crate) second: Option<usize>,
+    /// Where those requests go if the second master becomes slow too. A waiter needs its place there
+    /// beforehand, because it may be awaiting `master`'s reply when the others move.
+    pub(crate) third: Option<usize>,
+    /// The masters that are much slower than a quorum. Empty unless there is a second queue.
+    pub(crate) slow: MasterSet,
     pub(crate) pace: Pace,
     /// After this time, the master's reply is late.
     pub(crate) timeout: Duration,
@@ -89,10 +95,16 @@ impl QueueServers<'_> {
         })
         .or_else(|| first_without(&|_| false))?;
         let server = self.servers[master].as_ref()?;
+        let is_sick = |other: &QueueServer| other.refuses_writes || self.is_slow(other);
         let second = self
             .is_slow(server)
-            .then(|| first_without(&|other| other.refuses_writes || self.is_slow(other)))
+            .then(|| first_without(&is_sick))
             .flatten();
+        let slow = second.map_or(MasterSet::EMPTY, |_| self.slow_masters());
+        let third = second
+            .filter(|_| !self.quorum.is_blocked_by(slow.len() + 1))
+            .and_then(|second| self.servers[second].as_ref())
+            .and_then(|second| first_without(&|other| is_sick(other) || other.id == second.id));
         let pace = match second {
             None => Pace::Usual,
             Some(_) if server.round_trip > LONGEST_DISTANCE => Pace::TooSlowForOrder,
@@ -106,6 +118,8 @@ impl QueueServers<'_> {
         Some(Choice {
             master,
             second,
+            third,
+            slow,
             pace,
             timeout,
             patience: patience * u32::from(keeps_order),
@@ -124,6 +138,13 @@ impl QueueServers<'_> {
         let others = self.servers.iter().flatten();
         let faster = others.filter(|other| is_much_slower(server, other.round_trip));
         self.quorum.is_met_by(faster.count())
+    }
+
+    fn slow_masters(&self) -> MasterSet {
+        let is_slow = |server: &QueueServer| self.is_slow(server);
+        MasterSet::of(self.servers.len(), |master| {
+            self.servers[master].as_ref().is_some_and(is_slow)
+        })
     }
 
     /// For how long a fair request waits for an answer from this master.

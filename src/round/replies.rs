@@ -276,8 +276,22 @@ impl Replies {
     }
 
     /// Waits up to the short timeout for the outstanding replies, and counts the rest as timed out.
+    ///
+    /// One slow master raises that timeout for all. The others are reported as soon as they are late
+    /// by their own measure, or a second master could become slow unnoticed.
     pub(crate) async fn settle(&mut self) {
-        self.settle_within(self.short_timeout()).await;
+        let masters = &self.masters;
+        let own_timeout = |master: usize| masters.all[master].reply_timeout();
+        let earliest = self.awaited().iter().map(own_timeout).min();
+        let earliest = earliest.map(|own| own.max(masters.settings.short_timeout()));
+        let mut limit = self.short_timeout();
+        if let Some(earliest) = earliest.filter(|earliest| *earliest < limit)
+            && !self.await_replies(earliest, |_| true).await
+        {
+            self.report_overdue(self.elapsed(), Need::Optional);
+            limit -= earliest;
+        }
+        self.settle_within(limit).await;
     }
 
     /// Like `settle`, with another timeout. Missing one below the short timeout does not mark a

@@ -143,6 +143,14 @@ impl<'a> Joiner<'a> {
                 let _ = timeout(POLL_INTERVAL, place.woken()).await;
             }
         }
+        if plan.avoids_slow_masters
+            && let Some(Choice { slow, .. }) = choose(plan.candidates)
+        {
+            plan.candidates = plan.candidates.without(slow);
+            plan.left_out = plan.left_out.union(slow);
+            // The reply names the permits that are still free for this process.
+            place.with_queue(LocalQueue::drop_offers);
+        }
         if plan.renews_tracking {
             self.tracking_master = None;
         }
@@ -210,10 +218,6 @@ impl<'a> Joiner<'a> {
                 None if has_answered => {}
                 None => {
                     masters.all[master].report_late_join();
-                    // If a slow master has raised the short timeout, no attempt finds this one late.
-                    if masters.short_timeout() > masters.settings.short_timeout().max(limit) {
-                        reply.report_overdue(reply.elapsed(), Need::Optional);
-                    }
                     expired_timeout = Some(limit + choice.patience);
                     self.late_join.get_or_insert_with(|| reply.into());
                     self.tracking_master = None;
@@ -258,7 +262,7 @@ impl<'a> Joiner<'a> {
         Some(self.send(master, Action::Check, key))
     }
 
-    /// Joins the choice's second queue, or all other queues if the plan says so.
+    /// Joins the choice's second and third queue, or all other queues if the plan says so.
     fn join_others(
         &self,
         choice: Choice,
@@ -267,12 +271,14 @@ impl<'a> Joiner<'a> {
     ) -> (MasterSet, Vec<Replies>) {
         let masters = self.masters;
         let joins_all = mem::take(&mut plan.joins_all);
-        let second = choice.second.filter(|_| keeps_order || plan.joins_second);
+        let joins_second = keeps_order || plan.joins_second;
+        let is_fallback = |master| [choice.second, choice.third].contains(&Some(master));
         let has_queue = |master: usize| {
             !plan.left_out.contains(master) && masters.all[master].queue_server().is_some()
         };
         let others = masters.select(|master| {
-            second == Some(master) || joins_all && master != choice.master && has_queue(master)
+            joins_second && is_fallback(master)
+                || joins_all && master != choice.master && has_queue(master)
         });
         let join = |master| {
             let action = self.action(self.join_request(master, keeps_order, plan), None, 0);
@@ -462,9 +468,6 @@ impl<'a> Joiner<'a> {
 
 /// Returns the first reply to these masters' joins that gives the waiter a turn. A free key counts
 /// only on the `second` queue's master: elsewhere, the holder may just have failed to get it.
-///
-/// A late master is reported, so that its link measures it again. One slow master raises the short
-/// timeout, so no attempt would show that a second one has become slow.
 async fn turn_elsewhere(
     joins: impl Iterator<Item = (usize, &mut Replies)>,
     second: Option<usize>,
@@ -473,12 +476,7 @@ async fn turn_elsewhere(
     let turns = FuturesUnordered::new();
     for (master, join) in joins {
         turns.push(async move {
-            let usual = join.masters().all[master].reply_timeout().max(JOIN_TIMEOUT);
-            if !join.await_replies(usual.min(limit), |_| true).await {
-                join.report_overdue(join.elapsed(), Need::Optional);
-                join.await_replies(limit.saturating_sub(usual), |_| true)
-                    .await;
-            }
+            join.await_replies(limit, |_| true).await;
             join.advice().filter(|advice| match advice {
                 Advice::HoldEnds { .. } => true,
                 Advice::Free => second == Some(master),

@@ -92,6 +92,9 @@ pub(super) struct JoinPlan {
     /// Also join the queue of those who have left a slow master. Turns in the slow queue come too
     /// rarely to show that the waiter is passed over.
     pub(super) joins_second: bool,
+    /// Join only that queue, as a request for a permit does. Each stale offer from the slow master
+    /// would cost an attempt, during which the request misses its real turn.
+    pub(super) avoids_slow_masters: bool,
     pub(super) has_missed_turn: bool,
 }
 
@@ -184,6 +187,10 @@ pub(super) struct WaiterState {
     /// then did not get the lock.
     false_alarms: u32,
     turns: Turns,
+    /// See [`JoinPlan::avoids_slow_masters`].
+    avoids_slow_masters: bool,
+    /// The request has joined a queue since its last attempt, and since it has left a slow master.
+    has_joined: bool,
     /// The request has been woken since its last join or attempt.
     is_woken: bool,
     /// The last reply to a join was [`Advice::HoldEnds`].
@@ -329,8 +336,16 @@ impl WaiterState {
             }
             StepResult::Turn(turn @ (Turn::AlreadyHead | Turn::MustJoin)) => {
                 self.turn = turn;
+                if context.needs_second_queue() && !self.avoids_slow_masters {
+                    self.avoids_slow_masters = true;
+                    self.has_joined = false;
+                    // The turns that it has missed say nothing about the queue that it moves to.
+                    self.turns = Turns::default();
+                }
                 // A slow master's offers all come too late, and could keep the request from joining.
-                if self.turns.must_join_all(context.waited) {
+                if self.turns.must_join_all(context.waited)
+                    || self.avoids_slow_masters && !self.has_joined
+                {
                     return self.join(context);
                 }
                 Step::TakeOffer(permits)
@@ -484,6 +499,7 @@ impl WaiterState {
     /// backs off if that is `None`.
     fn begin(&mut self, candidates: Option<MasterSet>, context: StepContext) -> Step {
         self.renews_tracking = true;
+        self.has_joined = false;
         self.has_backed_off = false;
         self.candidates = candidates;
         self.next_poll = context.waited + POLL_INTERVAL;
@@ -513,6 +529,7 @@ impl WaiterState {
         let Some(candidates) = self.candidates else {
             return self.choose_backoff();
         };
+        self.has_joined = true;
         let silent = self.process_ahead.take_if(|(_, at)| *at <= context.waited);
         Step::Join(JoinPlan {
             has_missed_turn: self.turns.has_missed_one(),
@@ -525,7 +542,8 @@ impl WaiterState {
                 }
                 _ => MasterSet::default(),
             },
-            joins_second: context.needs_second_queue(),
+            joins_second: context.needs_second_queue() && !self.avoids_slow_masters,
+            avoids_slow_masters: self.avoids_slow_masters,
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),
             tracked_permit: self.tracked_permit,

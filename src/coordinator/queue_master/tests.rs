@@ -87,6 +87,16 @@ fn p3_waiters_leave_two_slow_masters_of_five() {
 }
 
 #[test]
+fn p3_there_is_a_third_queue_only_while_another_master_may_become_slow() {
+    let (near, slow) = (server(1, 1), server(1, 200));
+    let third = |servers: &[QueueServer]| choose(servers, true).unwrap().third;
+    assert_eq!(third(&[near; 5]), None);
+    assert_eq!(third(&[slow, near, near]), None);
+    assert_eq!(third(&[slow, near, near, near, near]), Some(2));
+    assert_eq!(third(&[slow, near, slow, near, near]), None);
+}
+
+#[test]
 fn p3_a_fair_request_waits_longer_for_a_master_and_longest_for_the_only_one() {
     let near = server(1, 1);
     let waits = |servers: &[QueueServer]| {

@@ -106,6 +106,37 @@ fn p3_new_clients_of_a_slow_master_notice_a_second_one() {
     }
 }
 
+/// It is woken before any of its joins is overdue, so only its releases can show that.
+#[test]
+fn p3_a_client_that_keeps_losing_races_notices_a_second_slow_master() {
+    for (load, seed) in [(Load::Plain, 2), (Load::Fenced, 4), (Load::MinHold, 4)] {
+        run_with_seed(seed, &crowd_beside(load, &[Sickness::Slow(ms(290)); 2]));
+    }
+}
+
+/// The others move on to a third queue while a fair request awaits the first master's reply.
+#[test]
+fn p3_fair_requests_are_not_overtaken_when_a_second_master_becomes_slow() {
+    for (delay, seed) in [(290, 0), (290, 2), (290, 3), (500, 0)] {
+        let plan = Plan {
+            latecomers: 0,
+            ..crowd_beside(Load::PartlyFair, &[Sickness::Slow(ms(delay)); 2])
+        };
+        run_with_seed(seed, &plan);
+    }
+}
+
+/// Each attempt on a stale offer lasts until the next such offer has come.
+#[test]
+fn p3_new_clients_of_a_slow_master_do_not_live_on_its_offers_of_permits() {
+    for (delay, sick) in [(290, 1), (120, 2), (200, 2), (290, 2)] {
+        let plan = crowd_beside(Load::OneOf, &vec![Sickness::Slow(ms(delay)); sick]);
+        for seed in [1, 4, 5, 7] {
+            run_with_seed(seed, &plan);
+        }
+    }
+}
+
 #[test]
 fn p3_a_task_that_has_waited_behind_others_joins_the_second_queue_at_once() {
     for (load, seed) in [(Load::MinHold, 2), (Load::ReadWrite, 0)] {
