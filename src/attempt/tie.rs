@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::timeouts::queue_master_timeout;
+use crate::coordinator::queue_master::Pace;
 use crate::core::{AcquireRound, Terms};
 use crate::round::claim::Claim;
 use crate::settings::timing::{LONG_TIE_PAUSE, SCHEDULING_DELAY, TIE_PAUSE};
@@ -57,9 +58,15 @@ impl TieBreak {
             .min(terms.window())
             .saturating_sub(replies.elapsed());
         replies.await_replies(limit, is_connecting).await;
-        let Some(queue_master) = masters.queue_master(&key, replies.may_answer()) else {
+        let Some(choice) = masters.choose_queue(&key, replies.may_answer(), false) else {
             return false;
         };
+        // A tie-break through a slow master takes several of its round trips. Meanwhile a waiter
+        // would miss its turns, and its keys would split the votes of other attempts.
+        if self.will_queue && choice.pace != Pace::Usual {
+            return false;
+        }
+        let queue_master = choice.master;
 
         // The losers of a tie release their keys within this time. Keys that stay longer belong to
         // a client that has a quorum without the queue master.

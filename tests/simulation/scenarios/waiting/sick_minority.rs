@@ -138,6 +138,11 @@ fn p3_new_clients_of_a_slow_master_do_not_live_on_its_offers_of_permits() {
 }
 
 #[test]
+fn p3_a_waiter_does_not_miss_its_turns_in_a_tie_break_through_a_slow_master() {
+    run_with_seed(2, &crowd_beside(Load::OneOf, &[Sickness::Slow(ms(290)); 2]));
+}
+
+#[test]
 fn p3_a_task_that_has_waited_behind_others_joins_the_second_queue_at_once() {
     for (load, seed) in [(Load::MinHold, 2), (Load::ReadWrite, 0)] {
         run_with_seed(seed, &crowd_beside(load, &[Sickness::Slow(ms(290)); 2]));
