@@ -1,7 +1,7 @@
 //! A *fair* request is served in order of arrival across processes (P3). Three rules do that:
 //!
 //! 1. It joins the master's queue before each attempt, and tries only if that master says that the
-//!    lock is free and nobody is ahead, or if it is first and has just been woken (`steps.rs`).
+//!    lock is free and nobody is ahead, or if it is first and has just been woken (`state.rs`).
 //! 2. While it waits, a release in its process wakes no other process. The next task joins instead,
 //!    which gives the process that task's place, and wakes whoever is first then
 //!    (`coordinator/local_queue.rs`, `join/fair.lua`).

@@ -28,7 +28,8 @@
 //! | `recount.rs`, `undecided.rs`, `leftovers.rs` | find the evidence that it asks for: before the attempt's key is released, after that, and once the request has released all its locks |
 //! | `admission.rs`, `waves.rs` | delay attempts while the masters or the client are overloaded |
 //! | `turn.rs` | the wait between two attempts, in the queues or in a backoff |
-//! | `steps.rs` | pure functions that choose a waiting request's next step |
+//! | `steps.rs` | the steps that a waiting request can take |
+//! | `state.rs` | pure functions that choose the next of those steps |
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
 //! | `passed_over.rs` | when a waiter joins the queues of all masters |
@@ -52,6 +53,7 @@ mod passed_over;
 pub(crate) mod progress;
 mod recount;
 mod restart;
+mod state;
 mod steps;
 mod turn;
 mod undecided;

@@ -11,7 +11,8 @@ use tokio::time::{Instant, timeout};
 
 use super::join::Joiner;
 use super::progress::WaitProgress;
-use super::steps::{JoinPlan, Step, StepContext, StepResult, WaiterState};
+use super::state::WaiterState;
+use super::steps::{JoinPlan, Step, StepContext, StepResult};
 use super::{Access, Place, Trigger, fair};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{LocalQueue, Turn};
