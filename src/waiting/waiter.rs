@@ -194,8 +194,9 @@ impl<'a> Waiter<'a> {
 
     /// A turn in another master's queue would be over before a slow master has answered the join.
     async fn join(&mut self, place: &Place, plan: JoinPlan) -> StepResult {
-        if plan.joins_second {
-            // Both queues may have announced one turn. The replies to these joins are more recent.
+        if plan.joins_several() {
+            // A wake-up from during the last attempt would cancel these joins before they are sent,
+            // and could do so each time. Their replies are more recent.
             place.woken().now_or_never();
         }
         tokio::select! {

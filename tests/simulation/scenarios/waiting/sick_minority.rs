@@ -142,6 +142,17 @@ fn p3_a_waiter_does_not_miss_its_turns_in_a_tie_break_through_a_slow_master() {
     run_with_seed(2, &crowd_beside(Load::OneOf, &[Sickness::Slow(ms(290)); 2]));
 }
 
+/// The readers give way only to a writer that has joined their queue.
+#[test]
+fn p3_a_writer_that_is_woken_during_each_attempt_still_joins_the_queues() {
+    let plan = Plan {
+        latecomers: 4,
+        section: ms(10),
+        ..beside(Load::OneWriter, &[Sickness::Slow(ms(200)); 2])
+    };
+    run_with_seed(6, &plan);
+}
+
 #[test]
 fn p3_a_task_that_has_waited_behind_others_joins_the_second_queue_at_once() {
     for (load, seed) in [(Load::MinHold, 2), (Load::ReadWrite, 0)] {
