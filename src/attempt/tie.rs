@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::timeouts::queue_master_timeout;
-use crate::coordinator::queue_master::Pace;
 use crate::core::{AcquireRound, Terms};
+use crate::format::permits;
 use crate::round::claim::Claim;
 use crate::settings::timing::{LONG_TIE_PAUSE, SCHEDULING_DELAY, TIE_PAUSE};
 use crate::waiting::progress::WaitProgress;
@@ -61,9 +61,9 @@ impl TieBreak {
         let Some(choice) = masters.choose_queue(&key, replies.may_answer(), false) else {
             return false;
         };
-        // A tie-break through a slow master takes several of its round trips. Meanwhile a waiter
-        // would miss its turns, and its keys would split the votes of other attempts.
-        if self.will_queue && choice.pace != Pace::Usual {
+        // A tie-break through a slow master takes several of its round trips. Meanwhile, later
+        // requests would keep getting a semaphore's other permits.
+        if self.will_queue && choice.pace.is_slow() && permits::parse_key(&key).is_some() {
             return false;
         }
         let queue_master = choice.master;

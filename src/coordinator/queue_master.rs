@@ -15,7 +15,7 @@
 //! a distant one. So a waiter joins a [second](Choice::second) queue beside a slow one, and all
 //! queues if it keeps being passed over (`waiting/passed_over.rs`). A fair request has a place in the
 //! second queue, but takes its turn there only if the slow master needs over 300 ms ([`Pace`]). A
-//! request for a permit moves to the second queue instead, because a slow master's offers are stale.
+//! request for a permit moves to the second queue instead, if the slow master's offers prove stale.
 
 #[cfg(test)]
 mod tests;
@@ -25,8 +25,8 @@ use std::time::Duration;
 use crate::core::{MasterSet, Quorum, lead};
 use crate::master::queue::QueueServer;
 use crate::settings::timing::{
-    FAIR_PATIENCE, FAIR_PATIENCE_WITHOUT_QUORUM, JOIN_TIMEOUT, LONGEST_DISTANCE, SHORT_TIMEOUT,
-    reply_timeout,
+    FAIR_PATIENCE, FAIR_PATIENCE_WITHOUT_QUORUM, JOIN_TIMEOUT, LONGEST_DISTANCE,
+    LONGEST_OFFER_DISTANCE, SHORT_TIMEOUT, reply_timeout,
 };
 
 /// What a client knows of its masters.
@@ -65,10 +65,21 @@ pub(crate) struct Choice {
 pub(crate) enum Pace {
     #[default]
     Usual,
+    /// The client is beside the master, and far from a quorum. Clients beside that quorum still
+    /// queue on the master.
+    Outpost,
     /// The master is so much slower that there is a [second](Choice::second) queue.
     Slow,
+    /// It is also so slow that the permits which it offers are mostly taken by the time they are tried.
+    TooSlowForOffers,
     /// It is also too slow for P3's order, so even fair requests take their turns in that queue.
     TooSlowForOrder,
+}
+
+impl Pace {
+    pub(crate) fn is_slow(self) -> bool {
+        !matches!(self, Self::Usual | Self::Outpost)
+    }
 }
 
 impl QueueServers<'_> {
@@ -106,8 +117,10 @@ impl QueueServers<'_> {
             .and_then(|second| self.servers[second].as_ref())
             .and_then(|second| first_without(&|other| is_sick(other) || other.id == second.id));
         let pace = match second {
+            None if self.is_outpost(server) => Pace::Outpost,
             None => Pace::Usual,
             Some(_) if server.round_trip > LONGEST_DISTANCE => Pace::TooSlowForOrder,
+            Some(_) if server.round_trip > LONGEST_OFFER_DISTANCE => Pace::TooSlowForOffers,
             Some(_) => Pace::Slow,
         };
 
@@ -138,6 +151,14 @@ impl QueueServers<'_> {
         let others = self.servers.iter().flatten();
         let faster = others.filter(|other| is_much_slower(server, other.round_trip));
         self.quorum.is_met_by(faster.count())
+    }
+
+    /// See [`Pace::Outpost`].
+    fn is_outpost(&self, server: &QueueServer) -> bool {
+        let slower = self.servers.iter().flatten().filter(|other| {
+            is_much_slower(other, server.round_trip) && other.round_trip <= LONGEST_OFFER_DISTANCE
+        });
+        self.quorum.is_blocked_by(slower.count())
     }
 
     fn slow_masters(&self) -> MasterSet {

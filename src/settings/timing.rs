@@ -347,6 +347,10 @@ pub(crate) const JOIN_TIMEOUT: Duration = ms(100);
 /// much longer than a quorum, counts as sick even for a client that has never known it faster.
 pub(crate) const LONGEST_DISTANCE: Duration = ms(300);
 
+/// Waiters for a permit stay on a distant master up to this round trip. An offered permit is reserved
+/// for 250 ms (`permit/offer.lua`), and that must cover the round trip with time to spare.
+pub(crate) const LONGEST_OFFER_DISTANCE: Duration = ms(150);
+
 /// How long a fair request waits for a master, or for a woken process, before it goes on without
 /// them and loses the order. That allows for a round trip of 300 ms.
 pub(crate) const FAIR_PATIENCE: Duration = ms(400);

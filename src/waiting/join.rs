@@ -148,7 +148,8 @@ impl<'a> Joiner<'a> {
         {
             plan.candidates = plan.candidates.without(slow);
             plan.left_out = plan.left_out.union(slow);
-            // The reply names the permits that are still free for this process.
+        }
+        if plan.drops_offers {
             place.with_queue(LocalQueue::drop_offers);
         }
         if plan.renews_tracking {

@@ -21,7 +21,8 @@ const FUTILE_TURNS: u8 = 6;
 /// What one waiter has seen of its turns.
 #[derive(Default)]
 pub(super) struct Turns {
-    /// How often the waiter was woken, or was told that the lock is free or soon will be.
+    /// How often the waiter was woken, or was told that the lock is free or soon will be. For a
+    /// permit, how many offers it has tried.
     count: u8,
     /// The waiter has been woken since the last reply to a join.
     is_woken: bool,
@@ -37,16 +38,16 @@ impl Turns {
         self.count_turn();
     }
 
-    fn count_turn(&mut self) {
+    pub(super) fn count_turn(&mut self) {
         self.count = self.count.saturating_add(1);
     }
 
-    /// Records the reply to a join. `is_lock` is false for a request for a permit.
-    pub(super) fn record_advice(&mut self, advice: Advice, is_lock: bool, is_fair: bool) {
-        self.suspects_leftover = is_lock && matches!(advice, Advice::NoWakeUp { .. });
+    /// Records the reply to a join of a lock's queue.
+    pub(super) fn record_advice(&mut self, advice: Advice, is_fair: bool) {
+        self.suspects_leftover = matches!(advice, Advice::NoWakeUp { .. });
         let was_woken = mem::take(&mut self.is_woken);
         match advice {
-            Advice::Free | Advice::Permits(_) => self.count_turn(),
+            Advice::Free => self.count_turn(),
             // No wake-up follows this reply. If one came before it, both announce the same turn.
             Advice::HoldEnds { .. } if !was_woken => self.count_turn(),
             // Readers that look for writers on another master may never leave a turn to miss.
@@ -126,7 +127,7 @@ mod tests {
             let joins_all = [false, true].map(|is_fair| {
                 let mut turns = Turns::default();
                 for advice in replies {
-                    turns.record_advice(*advice, true, is_fair);
+                    turns.record_advice(*advice, is_fair);
                 }
                 turns.begin_join(waited, false)
             });
@@ -138,7 +139,7 @@ mod tests {
     fn a_wake_up_and_the_end_of_the_hold_that_it_announces_are_one_turn() {
         let mut turns = Turns::default();
         turns.record_wake_up();
-        turns.record_advice(HOLD, true, false);
+        turns.record_advice(HOLD, false);
         assert!(!turns.is_passed_over(PASSED_OVER_FOR));
     }
 }

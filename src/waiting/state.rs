@@ -20,9 +20,10 @@ use super::passed_over::Turns;
 use super::steps::{JoinPlan, OTHER_MASTERS_READ_INTERVAL, Step, StepContext, StepResult};
 use super::{Access, Trigger};
 use crate::coordinator::local_queue::Turn;
+use crate::coordinator::queue_master::Pace;
 use crate::core::MasterSet;
 use crate::master::queue::{Advice, Score};
-use crate::settings::timing::POLL_INTERVAL;
+use crate::settings::timing::{PASSED_OVER_FOR, POLL_INTERVAL};
 
 /// A *false alarm* is a master's report that the lock is free, after which the waiter does not get
 /// the lock. After this many false alarms in a row, the waiter backs off instead of trying at once.
@@ -50,8 +51,8 @@ pub(super) struct WaiterState {
     turns: Turns,
     /// See [`JoinPlan::avoids_slow_masters`].
     avoids_slow_masters: bool,
-    /// The request has joined a queue since its last attempt, and since it has left a slow master.
-    has_joined: bool,
+    /// The request has tried an offered permit since its last join.
+    has_lost_offer: bool,
     /// The request has been woken since its last join or attempt.
     is_woken: bool,
     /// The last reply to a join was [`Advice::HoldEnds`].
@@ -97,9 +98,12 @@ impl WaiterState {
     ) -> Step {
         let is_lock = !matches!(access, Access::OneOf(_));
         match result {
-            StepResult::Woken => self.turns.record_wake_up(),
+            // The tasks of a process share its offers of permits, so only one that is taken is a turn.
+            StepResult::Woken if is_lock => self.turns.record_wake_up(),
             StepResult::Advised(advice, _) => {
-                self.turns.record_advice(advice, is_lock, context.is_fair);
+                if is_lock {
+                    self.turns.record_advice(advice, context.is_fair);
+                }
                 self.awaits_end_of_hold = matches!(advice, Advice::HoldEnds { .. });
                 self.holder_wakes_nobody = advice.holder_wakes_nobody();
             }
@@ -117,7 +121,14 @@ impl WaiterState {
                 }
                 step => step,
             },
-            Access::OneOf(permits) => self.step_for_permit(permits, result, context),
+            Access::OneOf(permits) => match self.step_for_permit(permits, result, context) {
+                // Two queues would offer each permit twice.
+                Step::Join(plan) => Step::Join(JoinPlan {
+                    joins_second: false,
+                    ..plan
+                }),
+                step => step,
+            },
         }
     }
 
@@ -197,22 +208,29 @@ impl WaiterState {
             }
             StepResult::Turn(turn @ (Turn::AlreadyHead | Turn::MustJoin)) => {
                 self.turn = turn;
-                if context.needs_second_queue() && !self.avoids_slow_masters {
+                if self.must_leave_slow_master(context) {
                     self.avoids_slow_masters = true;
-                    self.has_joined = false;
-                    // The turns that it has missed say nothing about the queue that it moves to.
                     self.turns = Turns::default();
+                    return self.join(context);
                 }
-                // A slow master's offers all come too late, and could keep the request from joining.
+                // Offers go stale during an attempt, and could keep the request from joining.
                 if self.turns.must_join_all(context.waited)
-                    || self.avoids_slow_masters && !self.has_joined
+                    || self.has_lost_offer && context.waited >= PASSED_OVER_FOR
                 {
                     return self.join(context);
                 }
                 Step::TakeOffer(permits)
             }
             StepResult::BackedOff => Step::TakeOffer(permits),
-            StepResult::OfferTaken(Some(number)) => Step::Try(Trigger::Permit(number)),
+            // If there is another step, this offer was lost.
+            StepResult::OfferTaken(Some(number)) => {
+                self.has_lost_offer = true;
+                // The offers of the other masters would reach an outpost too late.
+                if context.queue_pace != Pace::Outpost {
+                    self.turns.count_turn();
+                }
+                Step::Try(Trigger::Permit(number))
+            }
             StepResult::OfferTaken(None) if self.has_backed_off => Step::Try(Trigger::Retry),
             StepResult::OfferTaken(None) => self.join(context),
             result => match self.step_for_either(result, permits == 1, context) {
@@ -222,6 +240,18 @@ impl WaiterState {
                 step => step,
             },
         }
+    }
+
+    /// Whether a request for a permit moves to the second queue now.
+    fn must_leave_slow_master(&self, context: StepContext) -> bool {
+        let are_offers_stale = match context.queue_pace {
+            Pace::Usual | Pace::Outpost => false,
+            // Lost offers are the sign that others have left. Without that sign the request stays,
+            // or it would starve a client that is beside the master.
+            Pace::Slow => self.turns.is_passed_over(context.waited),
+            Pace::TooSlowForOffers | Pace::TooSlowForOrder => context.waited >= PASSED_OVER_FOR,
+        };
+        are_offers_stale && !self.avoids_slow_masters
     }
 
     /// Chooses the next step for the results that locks and permits handle alike. `one_key` is
@@ -360,7 +390,6 @@ impl WaiterState {
     /// backs off if that is `None`.
     fn begin(&mut self, candidates: Option<MasterSet>, context: StepContext) -> Step {
         self.renews_tracking = true;
-        self.has_joined = false;
         self.has_backed_off = false;
         self.candidates = candidates;
         self.next_poll = context.waited + POLL_INTERVAL;
@@ -390,7 +419,6 @@ impl WaiterState {
         let Some(candidates) = self.candidates else {
             return self.choose_backoff();
         };
-        self.has_joined = true;
         let silent = self.process_ahead.take_if(|(_, at)| *at <= context.waited);
         Step::Join(JoinPlan {
             has_missed_turn: self.turns.has_missed_one(),
@@ -403,7 +431,8 @@ impl WaiterState {
                 }
                 _ => MasterSet::default(),
             },
-            joins_second: context.needs_second_queue() && !self.avoids_slow_masters,
+            joins_second: context.needs_second_queue(),
+            drops_offers: mem::take(&mut self.has_lost_offer),
             avoids_slow_masters: self.avoids_slow_masters,
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),

@@ -74,9 +74,11 @@ pub(super) struct JoinPlan {
     /// Also join the queue of those who have left a slow master. Turns in the slow queue come too
     /// rarely to show that the waiter is passed over.
     pub(super) joins_second: bool,
-    /// Join only that queue, as a request for a permit does. Each stale offer from the slow master
+    /// Join only that queue, as a request for a permit may. Each stale offer from the slow master
     /// would cost an attempt, during which the request misses its real turn.
     pub(super) avoids_slow_masters: bool,
+    /// Forget the permits that were offered so far. The reply names those that are still free.
+    pub(super) drops_offers: bool,
     pub(super) has_missed_turn: bool,
 }
 
@@ -141,8 +143,8 @@ impl StepContext {
     /// See [`JoinPlan::joins_second`].
     pub(super) fn needs_second_queue(&self) -> bool {
         let is_too_slow = match self.queue_pace {
-            Pace::Usual => false,
-            Pace::Slow => !self.is_fair,
+            Pace::Usual | Pace::Outpost => false,
+            Pace::Slow | Pace::TooSlowForOffers => !self.is_fair,
             Pace::TooSlowForOrder => true,
         };
         is_too_slow && self.waited >= PASSED_OVER_FOR

@@ -16,7 +16,6 @@ use super::steps::{JoinPlan, Step, StepContext, StepResult};
 use super::{Access, Place, Trigger, fair};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{LocalQueue, Turn};
-use crate::coordinator::queue_master::Pace;
 use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::master::read::{Content, Query};
@@ -151,7 +150,7 @@ impl<'a> Waiter<'a> {
             }
             // Any step may take a distant master's round trip, and no later task may pass meanwhile.
             // Beside a slow master, attempts that split the other masters' votes must wait for it.
-            if (context.is_fair || context.queue_pace != Pace::Usual) && place.is_head() {
+            if (context.is_fair || context.queue_pace.is_slow()) && place.is_head() {
                 place.with_queue(|queue| queue.confirm_head_is_active(POLL_INTERVAL));
             }
             result = match self.state.step(self.joiner.access, result, context) {

@@ -49,6 +49,8 @@ pub(crate) struct Plan {
     pub(crate) latecomers: usize,
     /// Of each client.
     pub(crate) tasks: usize,
+    /// Of the semaphore of [`Load::OneOf`].
+    pub(crate) permits: u32,
     pub(crate) section: Duration,
     /// The longest pause of a task between its release and its next request.
     pub(crate) pause: Duration,
@@ -115,6 +117,7 @@ impl Plan {
             clients: 8,
             latecomers: 0,
             tasks: 1,
+            permits: 2,
             section: ms(50),
             pause: Duration::ZERO,
             layout: Layout::AllNear,
@@ -145,6 +148,7 @@ impl Plan {
             clients,
             latecomers: *dice.pick(&[0, 0, 1, clients / 2]),
             tasks: *dice.pick(&[1, 1, 2, 3]),
+            permits: 2,
             section: ms(*dice.pick(&[10, 50, 50, 150])),
             pause: ms(*dice.pick(&[0, 0, 20, 300])),
             layout,
@@ -191,7 +195,10 @@ impl Plan {
                 return under(request.shared().await?, section(1)).await;
             }
             Load::Plain | Load::PartlyFair | Load::ReadWrite | Load::OneWriter => request.await?,
-            Load::OneOf => return under(request.one_of(2).await?.into(), section(WHOLE / 2)).await,
+            Load::OneOf => {
+                let permit = request.one_of(self.permits as usize).await?;
+                return under(permit.into(), section(WHOLE / self.permits)).await;
+            }
             Load::SomeOf => {
                 let _permits = request.some_of(2, 3).await?;
                 section(WHOLE).await;

@@ -263,6 +263,26 @@ fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
     }
 }
 
+/// Offers from the other masters' queues would reach it too late, and so would its own if the others
+/// queued elsewhere.
+#[test]
+fn p3_a_client_beside_the_queues_distant_master_gets_its_share_of_a_busy_semaphore() {
+    for seed in [0, 2] {
+        let plan = Plan {
+            layout: Layout::Outpost(QUEUES_MASTER),
+            far: ms(80),
+            clients: 6,
+            tasks: 20,
+            permits: 40,
+            section: ms(400),
+            pause: ms(300),
+            ..Plan::of(Load::OneOf)
+        };
+        let longest = run_with_seed(seed, &plan).longest_wait();
+        assert!(longest <= ms(4_000), "seed {seed}: {longest:?}");
+    }
+}
+
 /// Its refused attempts get the key on its own master, so that master is not among those that refused.
 #[test]
 fn p3_a_client_beside_a_distant_master_is_not_starved_of_a_lock_with_a_minimum_hold() {
