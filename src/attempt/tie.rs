@@ -1,7 +1,8 @@
 //! Breaks a tie: several clients have asked at once, and none has a quorum.
 //!
 //! The client that got the key on the [queue master](crate::coordinator::Masters::queue_master)
-//! keeps its grants, and asks the other masters again. All other clients release theirs.
+//! keeps its grants, and asks the other masters again. All other clients release theirs. If that
+//! master is slow, a request that can wait for a permit releases its grants too, and queues.
 
 use std::time::Duration;
 

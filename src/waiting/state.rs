@@ -222,7 +222,7 @@ impl WaiterState {
                 Step::TakeOffer(permits)
             }
             StepResult::BackedOff => Step::TakeOffer(permits),
-            // If there is another step, this offer was lost.
+            // A request that gets the permit takes no more steps, so count the offer as lost.
             StepResult::OfferTaken(Some(number)) => {
                 self.has_lost_offer = true;
                 // The offers of the other masters would reach an outpost too late.
