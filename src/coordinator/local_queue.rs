@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::lock_status::{LockStatus, RefusalKind};
+use super::offers::Offers;
 use crate::core::MasterSet;
 use crate::format::permits;
 use crate::format::token::ClientName;
@@ -60,8 +61,7 @@ pub(crate) struct LocalQueue {
     /// Since when the tasks of this process have passed the lock among themselves without waking
     /// another process.
     streak_began: Option<Instant>,
-    /// The numbers of free permits that were offered to this process, and that no task has tried.
-    offered_permits: Vec<u16>,
+    pub(crate) offers: Offers,
     status: LockStatus,
 }
 
@@ -184,7 +184,7 @@ impl LocalQueue {
             has_met_others: others_may_wait,
             has_local_release: false,
             streak_began: None,
-            offered_permits: Vec::new(),
+            offers: Offers::default(),
             status: LockStatus::default(),
         }
     }
@@ -288,20 +288,12 @@ impl LocalQueue {
         self.debug_assert_invariants();
     }
 
-    /// Takes an offered permit whose number is below `permits`. Requests may disagree on the size
-    /// of the semaphore, so some offers may be out of this task's range (S18).
+    /// See [`Offers::take`].
     pub(crate) fn take_offer(&mut self, arrival: u64, permits: u16) -> Option<u16> {
-        let is_in_range = |number: &u16| *number < permits;
-        let index = self.offered_permits.iter().position(is_in_range)?;
-        let number = self.offered_permits.swap_remove(index);
+        let number = self.offers.take(permits)?;
         self.last_served = Some(arrival);
         self.debug_assert_invariants();
         Some(number)
-    }
-
-    /// Forgets the offered permits, which others have probably taken.
-    pub(crate) fn drop_offers(&mut self) {
-        self.offered_permits.clear();
     }
 
     /// Records that the task has won the exclusive lock for `validity`, and makes it the head.
@@ -406,7 +398,7 @@ impl LocalQueue {
     pub(super) fn into_remainder(self) -> Remainder {
         Remainder {
             others_may_wait: self.others_may_wait,
-            offered_permits: self.offered_permits,
+            offered_permits: self.offers.into_permits(),
         }
     }
 
@@ -461,8 +453,8 @@ impl LocalQueue {
             return false;
         };
         let is_usable = number < permits;
-        if is_usable && !self.offered_permits.contains(&number) {
-            self.offered_permits.push(number);
+        if is_usable {
+            self.offers.add(number);
         }
         // The caller passes an unusable offer on, which takes this process out of the master's
         // queue. So the head must join again.
@@ -574,7 +566,7 @@ impl LocalQueue {
     }
 
     /// Checks what holds after every transition. The cost is logarithmic in the number of tasks,
-    /// because only the next task and the newest offer are examined.
+    /// because only the next task is examined.
     fn debug_assert_invariants(&self) {
         debug_assert!(
             !self.waiting.contains_key(&self.head.arrival),
@@ -601,12 +593,6 @@ impl LocalQueue {
         debug_assert!(
             self.head_turn != Turn::HandedOver || self.streak_began.is_some(),
             "a local hand-over must count towards a streak, or other processes could starve"
-        );
-        debug_assert!(
-            self.offered_permits
-                .split_last()
-                .is_none_or(|(newest, older)| !older.contains(newest)),
-            "a permit is on offer twice"
         );
     }
 }

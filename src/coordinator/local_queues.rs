@@ -13,7 +13,8 @@ use crate::core::fnv1a;
 use crate::format::permits;
 use crate::format::token::ClientName;
 use crate::runtime::mutex::lock;
-use crate::settings::timing::CONTENDED_FOR;
+use crate::runtime::recent::RecentCache;
+use crate::settings::timing::{CONTENDED_FOR, FOLLOWED_FOR};
 
 /// The length of [`QueueTable::others_waited_at`]. If two keys share a slot, a request may join a
 /// master's queue needlessly, which costs one more round trip.
@@ -28,6 +29,8 @@ pub(crate) struct LocalQueues {
     pub(crate) attempt_throttle: Throttle,
     pub(crate) outage_retries: OutageRetries,
     pub(crate) join_throttle: Throttle,
+    /// For each semaphore, the master to which this process has followed others (`waiting/follow.rs`).
+    followed: RecentCache<usize>,
     /// How many tasks poll a master.
     pub(crate) pollers: AtomicU32,
     /// The log has said that no master can keep fair requests in order.
@@ -115,6 +118,18 @@ impl LocalQueues {
     pub(crate) fn is_contended(&self, key: &[u8]) -> bool {
         let mut table = lock(&self.table);
         table.by_key.contains_key(key) || is_recent(*table.others_waited_at(key))
+    }
+
+    /// Records that this process now queues for the semaphore on this master.
+    pub(crate) fn follow(&self, semaphore: &[u8], master: usize) {
+        self.followed.insert(fnv1a(semaphore), master);
+    }
+
+    /// The master of the last call of [`Self::follow`]. The record lasts while it is in use.
+    pub(super) fn followed_master(&self, key: &[u8]) -> Option<usize> {
+        let master = self.followed.get(fnv1a(key), FOLLOWED_FOR)?;
+        self.follow(key, master);
+        Some(master)
     }
 
     /// See [`LocalQueue::has_writer_ahead`].

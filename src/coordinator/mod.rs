@@ -8,6 +8,7 @@ pub(crate) mod local_queue;
 mod local_queues;
 pub(crate) mod lock_status;
 pub(crate) mod marker_waiters;
+mod offers;
 pub(crate) mod queue_master;
 mod throttle;
 mod view;
@@ -318,15 +319,33 @@ impl Masters {
         candidates: MasterSet,
         keeps_order: bool,
     ) -> Option<Choice> {
+        let semaphore = permits::parse_key(key).map(|(semaphore, _)| semaphore);
+        let key = semaphore.as_deref().unwrap_or(key);
+        let followed = self.local_queues.followed_master(key);
+        self.with_queue_servers(|servers| {
+            let followed = followed
+                .filter(|master| candidates.contains(*master) && servers.sound().contains(*master));
+            servers.choose(
+                key,
+                followed.map_or(candidates, MasterSet::only),
+                keeps_order,
+            )
+        })
+    }
+
+    /// See [`QueueServers::sound`].
+    pub(crate) fn with_sound_queues(&self) -> MasterSet {
+        self.with_queue_servers(|servers| servers.sound())
+    }
+
+    fn with_queue_servers<T>(&self, decide: impl FnOnce(QueueServers<'_>) -> T) -> T {
         let servers = self.all.iter().map(|master| master.queue_server());
-        let servers = QueueServers {
+        decide(QueueServers {
             servers: &SmallVec::<[_; 5]>::from_iter(servers),
             reachable: self.reachable(),
             quorum: self.settings.quorum,
             short_timeout: self.short_timeout(),
-        };
-        let semaphore = permits::parse_key(key).map(|(semaphore, _)| semaphore);
-        servers.choose(semaphore.as_deref().unwrap_or(key), candidates, keeps_order)
+        })
     }
 
     /// Reports that a request has no quorum without the silent masters.

@@ -15,7 +15,7 @@
 //! a distant one. So a waiter joins a [second](Choice::second) queue beside a slow one, and all
 //! queues if it keeps being passed over (`waiting/passed_over.rs`). A fair request has a place in the
 //! second queue, but takes its turn there only if the slow master needs over 300 ms ([`Pace`]). A
-//! request for a permit moves to the second queue instead, if the slow master's offers prove stale.
+//! process that waits for a permit has only one queue, and follows the others (`waiting/follow.rs`).
 
 #[cfg(test)]
 mod tests;
@@ -25,8 +25,8 @@ use std::time::Duration;
 use crate::core::{MasterSet, Quorum, lead};
 use crate::master::queue::QueueServer;
 use crate::settings::timing::{
-    FAIR_PATIENCE, FAIR_PATIENCE_WITHOUT_QUORUM, JOIN_TIMEOUT, LONGEST_DISTANCE,
-    LONGEST_OFFER_DISTANCE, SHORT_TIMEOUT, reply_timeout,
+    FAIR_PATIENCE, FAIR_PATIENCE_WITHOUT_QUORUM, JOIN_TIMEOUT, LONGEST_DISTANCE, SHORT_TIMEOUT,
+    reply_timeout,
 };
 
 /// What a client knows of its masters.
@@ -49,8 +49,6 @@ pub(crate) struct Choice {
     /// Where those requests go if the second master becomes slow too. A waiter needs its place there
     /// beforehand, because it may be awaiting `master`'s reply when the others move.
     pub(crate) third: Option<usize>,
-    /// The masters that are much slower than a quorum. Empty unless there is a second queue.
-    pub(crate) slow: MasterSet,
     pub(crate) pace: Pace,
     /// After this time, the master's reply is late.
     pub(crate) timeout: Duration,
@@ -65,20 +63,15 @@ pub(crate) struct Choice {
 pub(crate) enum Pace {
     #[default]
     Usual,
-    /// The client is beside the master, and far from a quorum. Clients beside that quorum still
-    /// queue on the master.
-    Outpost,
     /// The master is so much slower that there is a [second](Choice::second) queue.
     Slow,
-    /// It is also so slow that the permits which it offers are mostly taken by the time they are tried.
-    TooSlowForOffers,
     /// It is also too slow for P3's order, so even fair requests take their turns in that queue.
     TooSlowForOrder,
 }
 
 impl Pace {
     pub(crate) fn is_slow(self) -> bool {
-        !matches!(self, Self::Usual | Self::Outpost)
+        self != Self::Usual
     }
 }
 
@@ -111,16 +104,13 @@ impl QueueServers<'_> {
             .is_slow(server)
             .then(|| first_without(&is_sick))
             .flatten();
-        let slow = second.map_or(MasterSet::EMPTY, |_| self.slow_masters());
         let third = second
-            .filter(|_| !self.quorum.is_blocked_by(slow.len() + 1))
+            .filter(|_| !self.quorum.is_blocked_by(self.slow_count() + 1))
             .and_then(|second| self.servers[second].as_ref())
             .and_then(|second| first_without(&|other| is_sick(other) || other.id == second.id));
         let pace = match second {
-            None if self.is_outpost(server) => Pace::Outpost,
             None => Pace::Usual,
             Some(_) if server.round_trip > LONGEST_DISTANCE => Pace::TooSlowForOrder,
-            Some(_) if server.round_trip > LONGEST_OFFER_DISTANCE => Pace::TooSlowForOffers,
             Some(_) => Pace::Slow,
         };
 
@@ -132,11 +122,21 @@ impl QueueServers<'_> {
             master,
             second,
             third,
-            slow,
             pace,
             timeout,
             patience: patience * u32::from(keeps_order),
             reaction_time: reaction_time(server),
+        })
+    }
+
+    /// The masters that can keep any request's queue, and are neither slow nor silent.
+    pub(crate) fn sound(&self) -> MasterSet {
+        let is_sound = |server: &QueueServer| {
+            let is_sick = server.refuses_writes || server.silence.is_some() || self.is_slow(server);
+            !is_sick && !server.is_only_for_fair_requests
+        };
+        MasterSet::of(self.servers.len(), |master| {
+            self.servers[master].as_ref().is_some_and(is_sound)
         })
     }
 
@@ -153,19 +153,9 @@ impl QueueServers<'_> {
         self.quorum.is_met_by(faster.count())
     }
 
-    /// See [`Pace::Outpost`].
-    fn is_outpost(&self, server: &QueueServer) -> bool {
-        let slower = self.servers.iter().flatten().filter(|other| {
-            is_much_slower(other, server.round_trip) && other.round_trip <= LONGEST_OFFER_DISTANCE
-        });
-        self.quorum.is_blocked_by(slower.count())
-    }
-
-    fn slow_masters(&self) -> MasterSet {
-        let is_slow = |server: &QueueServer| self.is_slow(server);
-        MasterSet::of(self.servers.len(), |master| {
-            self.servers[master].as_ref().is_some_and(is_slow)
-        })
+    fn slow_count(&self) -> usize {
+        let servers = self.servers.iter().flatten();
+        servers.filter(|server| self.is_slow(server)).count()
     }
 
     /// For how long a fair request waits for an answer from this master.

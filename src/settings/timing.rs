@@ -336,6 +336,14 @@ pub(crate) const TRACKING_BURST: Duration = TRACKING_INTERVAL.saturating_mul(5);
 /// within this time would overtake the process that was just woken.
 pub(crate) const CONTENDED_FOR: Duration = ms(100);
 
+/// A process that has followed others to a semaphore's queue forgets that master after this time
+/// without a wait for a permit.
+pub(crate) const FOLLOWED_FOR: Duration = ms(10_000);
+
+/// If a semaphore's queue is farther than this, a request that has waited for long repeats its first
+/// join after this time.
+pub(crate) const SECOND_JOIN_DELAY: Duration = ms(20);
+
 /// How long a live process may take to react to a wake-up, plus the time for its round.
 pub(crate) const WAKE_REACTION: Duration = ms(200);
 
@@ -346,10 +354,6 @@ pub(crate) const JOIN_TIMEOUT: Duration = ms(100);
 /// The longest round trip that distance usually explains. A master that takes longer than this, and
 /// much longer than a quorum, counts as sick even for a client that has never known it faster.
 pub(crate) const LONGEST_DISTANCE: Duration = ms(300);
-
-/// Waiters for a permit stay on a distant master up to this round trip. An offered permit is reserved
-/// for 250 ms (`permit/offer.lua`), and that must cover the round trip with time to spare.
-pub(crate) const LONGEST_OFFER_DISTANCE: Duration = ms(150);
 
 /// How long a fair request waits for a master, or for a woken process, before it goes on without
 /// them and loses the order. That allows for a round trip of 300 ms.

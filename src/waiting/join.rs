@@ -143,15 +143,6 @@ impl<'a> Joiner<'a> {
                 let _ = timeout(POLL_INTERVAL, place.woken()).await;
             }
         }
-        if plan.avoids_slow_masters
-            && let Some(Choice { slow, .. }) = choose(plan.candidates)
-        {
-            plan.candidates = plan.candidates.without(slow);
-            plan.left_out = plan.left_out.union(slow);
-        }
-        if plan.drops_offers {
-            place.with_queue(LocalQueue::drop_offers);
-        }
         if plan.renews_tracking {
             self.tracking_master = None;
         }

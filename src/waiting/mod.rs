@@ -33,6 +33,7 @@
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
 //! | `passed_over.rs` | when a waiter joins the queues of all masters |
+//! | `follow.rs` | keeps the processes that wait for a semaphore in one queue |
 //! | `fair.rs` | requests that are served in order of arrival |
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `restart.rs` | starts a request again that has given its locks up, or has met an outage with `fail_if_busy` |
@@ -43,6 +44,7 @@
 
 pub(crate) mod admission;
 mod fair;
+mod follow;
 mod join;
 mod leftovers;
 mod limits;

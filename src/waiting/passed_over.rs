@@ -21,8 +21,7 @@ const FUTILE_TURNS: u8 = 6;
 /// What one waiter has seen of its turns.
 #[derive(Default)]
 pub(super) struct Turns {
-    /// How often the waiter was woken, or was told that the lock is free or soon will be. For a
-    /// permit, how many offers it has tried.
+    /// How often the waiter was woken, or was told that the lock is free or soon will be.
     count: u8,
     /// The waiter has been woken since the last reply to a join.
     is_woken: bool,
@@ -38,7 +37,7 @@ impl Turns {
         self.count_turn();
     }
 
-    pub(super) fn count_turn(&mut self) {
+    fn count_turn(&mut self) {
         self.count = self.count.saturating_add(1);
     }
 

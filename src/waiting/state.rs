@@ -20,7 +20,6 @@ use super::passed_over::Turns;
 use super::steps::{JoinPlan, OTHER_MASTERS_READ_INTERVAL, Step, StepContext, StepResult};
 use super::{Access, Trigger};
 use crate::coordinator::local_queue::Turn;
-use crate::coordinator::queue_master::Pace;
 use crate::core::MasterSet;
 use crate::master::queue::{Advice, Score};
 use crate::settings::timing::{PASSED_OVER_FOR, POLL_INTERVAL};
@@ -49,10 +48,10 @@ pub(super) struct WaiterState {
     /// then did not get the lock.
     false_alarms: u32,
     turns: Turns,
-    /// See [`JoinPlan::avoids_slow_masters`].
-    avoids_slow_masters: bool,
     /// The request has tried an offered permit since its last join.
     has_lost_offer: bool,
+    /// How many offered permits the request has tried.
+    lost_offers: u8,
     /// The request has been woken since its last join or attempt.
     is_woken: bool,
     /// The last reply to a join was [`Advice::HoldEnds`].
@@ -122,9 +121,12 @@ impl WaiterState {
                 step => step,
             },
             Access::OneOf(permits) => match self.step_for_permit(permits, result, context) {
-                // Two queues would offer each permit twice.
                 Step::Join(plan) => Step::Join(JoinPlan {
+                    // Two queues would offer each permit twice.
                     joins_second: false,
+                    // Only once, and only after a long wait behind other tasks of this process.
+                    joins_twice_if_far: self.turn == Turn::MustJoin
+                        && context.waited >= PASSED_OVER_FOR,
                     ..plan
                 }),
                 step => step,
@@ -208,11 +210,8 @@ impl WaiterState {
             }
             StepResult::Turn(turn @ (Turn::AlreadyHead | Turn::MustJoin)) => {
                 self.turn = turn;
-                if self.must_leave_slow_master(context) {
-                    self.avoids_slow_masters = true;
-                    self.turns = Turns::default();
-                    return self.join(context);
-                }
+                // Many tasks can lose at once, and one reaction is enough for all.
+                self.has_lost_offer &= !context.is_offer_outdated;
                 // Offers go stale during an attempt, and could keep the request from joining.
                 if self.turns.must_join_all(context.waited)
                     || self.has_lost_offer && context.waited >= PASSED_OVER_FOR
@@ -225,10 +224,7 @@ impl WaiterState {
             // A request that gets the permit takes no more steps, so count the offer as lost.
             StepResult::OfferTaken(Some(number)) => {
                 self.has_lost_offer = true;
-                // The offers of the other masters would reach an outpost too late.
-                if context.queue_pace != Pace::Outpost {
-                    self.turns.count_turn();
-                }
+                self.lost_offers = self.lost_offers.saturating_add(1);
                 Step::Try(Trigger::Permit(number))
             }
             StepResult::OfferTaken(None) if self.has_backed_off => Step::Try(Trigger::Retry),
@@ -240,18 +236,6 @@ impl WaiterState {
                 step => step,
             },
         }
-    }
-
-    /// Whether a request for a permit moves to the second queue now.
-    fn must_leave_slow_master(&self, context: StepContext) -> bool {
-        let are_offers_stale = match context.queue_pace {
-            Pace::Usual | Pace::Outpost => false,
-            // Lost offers are the sign that others have left. Without that sign the request stays,
-            // or it would starve a client that is beside the master.
-            Pace::Slow => self.turns.is_passed_over(context.waited),
-            Pace::TooSlowForOffers | Pace::TooSlowForOrder => context.waited >= PASSED_OVER_FOR,
-        };
-        are_offers_stale && !self.avoids_slow_masters
     }
 
     /// Chooses the next step for the results that locks and permits handle alike. `one_key` is
@@ -421,6 +405,7 @@ impl WaiterState {
         };
         let silent = self.process_ahead.take_if(|(_, at)| *at <= context.waited);
         Step::Join(JoinPlan {
+            joins_twice_if_far: false,
             has_missed_turn: self.turns.has_missed_one(),
             joins_all: self
                 .turns
@@ -432,8 +417,7 @@ impl WaiterState {
                 _ => MasterSet::default(),
             },
             joins_second: context.needs_second_queue(),
-            drops_offers: mem::take(&mut self.has_lost_offer),
-            avoids_slow_masters: self.avoids_slow_masters,
+            lost_offers: self.lost_offers * u8::from(mem::take(&mut self.has_lost_offer)),
             candidates,
             unresponsive_score: silent.map(|(score, _)| score),
             tracked_permit: self.tracked_permit,

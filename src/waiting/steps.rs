@@ -74,11 +74,12 @@ pub(super) struct JoinPlan {
     /// Also join the queue of those who have left a slow master. Turns in the slow queue come too
     /// rarely to show that the waiter is passed over.
     pub(super) joins_second: bool,
-    /// Join only that queue, as a request for a permit may. Each stale offer from the slow master
-    /// would cost an attempt, during which the request misses its real turn.
-    pub(super) avoids_slow_masters: bool,
-    /// Forget the permits that were offered so far. The reply names those that are still free.
-    pub(super) drops_offers: bool,
+    /// How many offered permits the request has lost to other clients (`follow.rs`). It is 0 unless
+    /// one was lost since the last join.
+    pub(super) lost_offers: u8,
+    /// If the master is far, join again before its reply. A process gets one offer of a permit for each
+    /// join, so a distant one would otherwise get only one for each round trip.
+    pub(super) joins_twice_if_far: bool,
     pub(super) has_missed_turn: bool,
 }
 
@@ -136,6 +137,8 @@ pub(super) struct StepContext {
     pub(super) is_behind: bool,
     /// A quorum has reported a holder that wakes nobody, within [`OTHER_MASTERS_READ_INTERVAL`].
     pub(super) is_key_confirmed: bool,
+    /// The process has reacted to a lost offer since this request took its last one.
+    pub(super) is_offer_outdated: bool,
     pub(super) queue_pace: Pace,
 }
 
@@ -143,8 +146,8 @@ impl StepContext {
     /// See [`JoinPlan::joins_second`].
     pub(super) fn needs_second_queue(&self) -> bool {
         let is_too_slow = match self.queue_pace {
-            Pace::Usual | Pace::Outpost => false,
-            Pace::Slow | Pace::TooSlowForOffers => !self.is_fair,
+            Pace::Usual => false,
+            Pace::Slow => !self.is_fair,
             Pace::TooSlowForOrder => true,
         };
         is_too_slow && self.waited >= PASSED_OVER_FOR

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::try_join_all;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::join::Joiner;
 use super::progress::WaitProgress;
 use super::state::WaiterState;
 use super::steps::{JoinPlan, Step, StepContext, StepResult};
-use super::{Access, Place, Trigger, fair};
+use super::{Access, Place, Trigger, fair, follow};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{LocalQueue, Turn};
 use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::master::read::{Content, Query};
-use crate::settings::timing::{POLL_INTERVAL, WAKE_REACTION};
+use crate::settings::timing::{POLL_INTERVAL, SECOND_JOIN_DELAY, WAKE_REACTION};
 
 /// The approximate limit on a process's polls per second. A process that waits for more locks than
 /// this polls each lock less often.
@@ -38,6 +38,8 @@ pub(super) struct Waiter<'a> {
     pub(super) arrival: Option<u64>,
     /// Whether the last reply to a join said that another process is first. `None` before any join.
     is_behind: Option<bool>,
+    /// The generation of the last offer of a permit that the request has taken.
+    offer_generation: Option<u32>,
     /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
     is_poller: bool,
     #[cfg(feature = "metrics")]
@@ -51,6 +53,7 @@ impl<'a> Waiter<'a> {
             joiner: Joiner::new(masters, key, access),
             arrival: None,
             is_behind: None,
+            offer_generation: None,
             is_poller: false,
             #[cfg(feature = "metrics")]
             _waiting_gauge: crate::metrics::GaugeGuard::waiting(),
@@ -117,6 +120,7 @@ impl<'a> Waiter<'a> {
         progress: &WaitProgress,
     ) -> Trigger {
         let mut result = StepResult::Begin;
+        let generation = || place.with_queue(|queue| queue.offers.generation());
         loop {
             match result {
                 StepResult::Advised(advice, _) => {
@@ -139,6 +143,8 @@ impl<'a> Waiter<'a> {
                 is_fair: progress.limits.is_fair,
                 is_behind: self.is_behind == Some(true),
                 queue_pace: self.joiner.queue_pace(waited, progress.limits.is_fair),
+                is_offer_outdated: self.offer_generation.is_some()
+                    && self.offer_generation != generation(),
                 is_key_confirmed: self.joiner.is_key_confirmed(),
             };
             if context.is_fair && matches!(result, StepResult::NoQueue) {
@@ -161,7 +167,13 @@ impl<'a> Waiter<'a> {
                     StepResult::Turn(turn.unwrap_or(Turn::Overdue))
                 }
                 Step::AwaitTurn => StepResult::Turn(place.turn().await),
-                Step::TakeOffer(permits) => StepResult::OfferTaken(place.take_offer(permits)),
+                Step::TakeOffer(permits) => {
+                    let offer = place.take_offer(permits);
+                    if offer.is_some() {
+                        self.offer_generation = generation();
+                    }
+                    StepResult::OfferTaken(offer)
+                }
                 Step::Offer(free) => {
                     for number in free.numbers() {
                         place.with_queue(|queue| queue.offer(*number));
@@ -191,18 +203,30 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// A turn in another master's queue would be over before a slow master has answered the join.
-    async fn join(&mut self, place: &Place, plan: JoinPlan) -> StepResult {
+    /// A wake-up ends the join if it can't wait for a slow master's reply. By then, a turn in another
+    /// master's queue would be over, and an offered permit would no longer be reserved.
+    async fn join(&mut self, place: &Place, mut plan: JoinPlan) -> StepResult {
+        let Joiner { masters, key, .. } = self.joiner;
+        if plan.lost_offers > 0 {
+            follow::after_lost_offer(masters, key, place, &mut plan).await;
+        }
+        let is_urgent = plan.joins_several() || matches!(self.joiner.access, Access::OneOf(_));
+        let is_far = |master: usize| masters.all[master].shortest_round_trip() > SECOND_JOIN_DELAY;
+        let joins_twice = plan.joins_twice_if_far
+            && masters
+                .queue_master(key, plan.candidates)
+                .is_some_and(is_far);
         if plan.joins_several() {
             // A wake-up from during the last attempt would cancel these joins before they are sent,
             // and could do so each time. Their replies are more recent.
             place.woken().now_or_never();
         }
         tokio::select! {
-            biased;
-            result = self.joiner.join(place, plan) => result,
-            () = place.woken(), if plan.joins_several() => self.wake_up(place),
-        }
+                   biased;
+                   result = self.joiner.join(place, plan) => result,
+                   () = place.woken(), if is_urgent => self.wake_up(place),
+        () = sleep(SECOND_JOIN_DELAY), if joins_twice => StepResult::Done,
+               }
     }
 
     /// Sleeps for a jittered backoff, without joining a master's queue. A reconnection, or a release

@@ -27,7 +27,7 @@ async fn a_permit_that_was_named_to_one_process_is_named_to_no_other() {
         ]);
     }
     let mut c = server.connection().await;
-    // A reservation ends after 250 ms, so only joins within that time show it.
+    // A reservation ends after 350 ms, so only joins within that time show it.
     let replies = until_some(LIMIT, async || {
         server.wipe().await;
         let began = Instant::now();

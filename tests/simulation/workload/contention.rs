@@ -52,6 +52,8 @@ pub(crate) struct Plan {
     /// Of the semaphore of [`Load::OneOf`].
     pub(crate) permits: u32,
     pub(crate) section: Duration,
+    /// A section lasts up to this much longer. Without that, a semaphore's permits are freed in bursts.
+    pub(crate) spread: Duration,
     /// The longest pause of a task between its release and its next request.
     pub(crate) pause: Duration,
     pub(crate) layout: Layout,
@@ -119,6 +121,7 @@ impl Plan {
             tasks: 1,
             permits: 2,
             section: ms(50),
+            spread: Duration::ZERO,
             pause: Duration::ZERO,
             layout: Layout::AllNear,
             far: Duration::ZERO,
@@ -142,7 +145,7 @@ impl Plan {
         let layout = dice.weighted(&layouts);
         let far = ms(*dice.pick(&[10, 30, 30, 80, 250]));
         let sick = 1 + dice.index(masters / 2);
-        Self {
+        let mut plan = Self {
             load: *dice.pick(&Load::ALL),
             masters,
             clients,
@@ -150,11 +153,18 @@ impl Plan {
             tasks: *dice.pick(&[1, 1, 2, 3]),
             permits: 2,
             section: ms(*dice.pick(&[10, 50, 50, 150])),
+            spread: Duration::ZERO,
             pause: ms(*dice.pick(&[0, 0, 20, 300])),
             layout,
             far: far * u32::from(layout != Layout::AllNear),
             sicknesses: (0..sick).map(|_| Sickness::any(&mut dice)).collect(),
+        };
+        if plan.load == Load::OneOf {
+            plan.permits = *dice.pick(&[1, 2, 2, 8]);
+            plan.tasks *= plan.permits.div_ceil(2) as usize;
+            plan.spread = plan.section * u32::from(dice.chance(50));
         }
+        plan
     }
 
     /// The round trip between a client and a healthy master, without the network's own latency.
@@ -250,10 +260,11 @@ pub(crate) async fn run(world: Rc<World>, plan: Plan, client: usize, turns: Rc<T
         loop {
             let turn = turns.ask(client);
             world.waiters.borrow_mut().changed(RESOURCE);
+            let extra = Rng::of(world.setting.seed << 32 | turn as u64).up_to(plan.spread);
             let section = async |share| {
                 world.waiters.borrow_mut().changed(RESOURCE);
                 turns.enter(&world, turn, share);
-                sleep(plan.section).await;
+                sleep(plan.section + extra).await;
                 turns.leave(share);
             };
             let result = plan.take_turn(&redlock, (client, task), section).await;

@@ -58,6 +58,7 @@ if #free > 0 then
       table.insert(reply, number)
     end
   end
+  local already_reserved = #reply
   redis.call('ZREM', queue, process)
   -- Spare permits go to those ahead, then to this process, then to those behind that have no offer.
   for _, number in ipairs(spare) do
@@ -72,9 +73,10 @@ if #free > 0 then
   end
   if #reply > 1 then
     -- Stay in the queue, so that this process's other waiters don't miss permits that are released
-    -- before it joins again.
+    -- before it joins again. It goes to the back only for a permit that is new to it.
     if #reply <= wanted and redis.call('ZRANGE', queue, '0', '0')[1] then
-      redis.call('ZADD', queue, string.format('%.0f', score_of(OFFERED + now, permits - 1)), process)
+      local score = #reply == already_reserved and arrival or score_of(OFFERED + now, permits - 1)
+      redis.call('ZADD', queue, string.format('%.0f', score), process)
     end
     return reply
   end

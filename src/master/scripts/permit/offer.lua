@@ -20,9 +20,9 @@ local function micros()
 end
 
 -- A permit looks free while the process that it was offered to is acquiring it. So it is reserved
--- for this many milliseconds, in a sorted set whose scores are the time * 1024 + a hash of the
--- process.
-local RESERVED = 250
+-- for this many milliseconds, which cover the round trip to a distant master. The reservations are a
+-- sorted set whose scores are the time * 1024 + a hash of the process.
+local RESERVED = 350
 
 local function hash(process)
   return (tonumber(string.sub(process, -3), 16) or 0) % 1024

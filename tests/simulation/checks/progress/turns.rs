@@ -2,6 +2,7 @@
 //! asking for one lock. A quorum is healthy throughout, so there are no exemptions.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::waiting::{LONGEST_IDLE, MOST_OVERTAKEN};
@@ -155,6 +156,16 @@ impl Turns {
         let from = Some(now() - ms(5_000));
         let requests = self.requests.borrow();
         requests.iter().filter(|each| each.served >= from).count()
+    }
+
+    /// The same, of the client that has had the fewest.
+    pub(crate) fn recent_of_least_served(&self) -> usize {
+        let from = Some(now() - ms(5_000));
+        let mut served = BTreeMap::new();
+        for request in self.requests.borrow().iter() {
+            *served.entry(request.client).or_insert(0) += usize::from(request.served >= from);
+        }
+        served.into_values().min().unwrap()
     }
 
     /// The longest time from one grant to the next.

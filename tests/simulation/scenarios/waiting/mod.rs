@@ -9,6 +9,7 @@ mod leftovers;
 mod minimum_hold;
 mod needless_attempts;
 mod order;
+mod semaphore;
 mod sick_minority;
 mod wakeup;
 

@@ -10,18 +10,18 @@ use crate::engine::world::World;
 use crate::workload::contention::{Layout, Load, Plan};
 
 /// Of three masters, this one leads for the resource of these runs.
-const QUEUES_MASTER: usize = 2;
+pub(super) const QUEUES_MASTER: usize = 2;
 
-fn run(plan: &Plan) -> Rc<Turns> {
+pub(super) fn run(plan: &Plan) -> Rc<Turns> {
     run_with_seed(0, plan)
 }
 
-fn run_with_seed(seed: u64, plan: &Plan) -> Rc<Turns> {
+pub(super) fn run_with_seed(seed: u64, plan: &Plan) -> Rc<Turns> {
     let world = World::new(sickness::setting_of(seed, plan), false);
     sickness::run(&world, plan).unwrap_or_else(|broken| panic!("{broken}\nseed {seed}, {plan:?}"))
 }
 
-fn beside(load: Load, sicknesses: &[Sickness]) -> Plan {
+pub(super) fn beside(load: Load, sicknesses: &[Sickness]) -> Plan {
     Plan {
         masters: if sicknesses.len() > 1 { 5 } else { 3 },
         sicknesses: sicknesses.to_vec(),
@@ -88,7 +88,7 @@ fn p3_many_new_clients_of_a_slow_master_are_not_overtaken_and_keep_the_lock_busy
 }
 
 /// Six processes with three tasks each and very short sections. Four start beside the slow master.
-fn crowd_beside(load: Load, sicknesses: &[Sickness]) -> Plan {
+pub(super) fn crowd_beside(load: Load, sicknesses: &[Sickness]) -> Plan {
     Plan {
         clients: 6,
         latecomers: 4,
@@ -124,22 +124,6 @@ fn p3_fair_requests_are_not_overtaken_when_a_second_master_becomes_slow() {
         };
         run_with_seed(seed, &plan);
     }
-}
-
-/// Each attempt on a stale offer lasts until the next such offer has come.
-#[test]
-fn p3_new_clients_of_a_slow_master_do_not_live_on_its_offers_of_permits() {
-    for (delay, sick) in [(290, 1), (120, 2), (200, 2), (290, 2)] {
-        let plan = crowd_beside(Load::OneOf, &vec![Sickness::Slow(ms(delay)); sick]);
-        for seed in [1, 4, 5, 7] {
-            run_with_seed(seed, &plan);
-        }
-    }
-}
-
-#[test]
-fn p3_a_waiter_does_not_miss_its_turns_in_a_tie_break_through_a_slow_master() {
-    run_with_seed(2, &crowd_beside(Load::OneOf, &[Sickness::Slow(ms(290)); 2]));
 }
 
 /// The readers give way only to a writer that has joined their queue.
@@ -260,26 +244,6 @@ fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
             longest <= 4 * (plan.section + 2 * plan.far),
             "m{far}: {longest:?}"
         );
-    }
-}
-
-/// Offers from the other masters' queues would reach it too late, and so would its own if the others
-/// queued elsewhere.
-#[test]
-fn p3_a_client_beside_the_queues_distant_master_gets_its_share_of_a_busy_semaphore() {
-    for seed in [0, 2] {
-        let plan = Plan {
-            layout: Layout::Outpost(QUEUES_MASTER),
-            far: ms(80),
-            clients: 6,
-            tasks: 20,
-            permits: 40,
-            section: ms(400),
-            pause: ms(300),
-            ..Plan::of(Load::OneOf)
-        };
-        let longest = run_with_seed(seed, &plan).longest_wait();
-        assert!(longest <= ms(4_000), "seed {seed}: {longest:?}");
     }
 }
 

@@ -1,0 +1,108 @@
+//! The waiters for a busy semaphore all get their share of it, beside a slow or distant master (P3).
+//! Each run has the checks of `checks/progress/turns.rs`.
+
+use super::sick_minority::{QUEUES_MASTER, beside, crowd_beside, run_with_seed};
+use crate::engine::clock::ms;
+use crate::engine::sickness::Sickness;
+use crate::workload::contention::{Layout, Load, Plan};
+
+/// Three tasks for each of 40 permits, in six processes.
+fn large(sicknesses: &[Sickness]) -> Plan {
+    Plan {
+        clients: 6,
+        tasks: 20,
+        permits: 40,
+        section: ms(200),
+        spread: ms(400),
+        ..beside(Load::OneOf, sicknesses)
+    }
+}
+
+/// Eight processes with one task each, and two permits.
+fn small(sicknesses: &[Sickness]) -> Plan {
+    Plan {
+        section: ms(10),
+        ..beside(Load::OneOf, sicknesses)
+    }
+}
+
+fn assert_waits_at_most(millis: u64, plan: &Plan, seeds: &[u64]) {
+    for seed in seeds {
+        let longest = run_with_seed(*seed, plan).longest_wait();
+        assert!(longest <= ms(millis), "{longest:?}, seed {seed}, {plan:?}");
+    }
+}
+
+/// Each attempt on a stale offer lasts until the next such offer has come.
+#[test]
+fn p3_new_clients_of_a_slow_master_do_not_live_on_its_offers_of_permits() {
+    for (delay, sick) in [(290, 1), (120, 2), (200, 2), (290, 2)] {
+        let plan = crowd_beside(Load::OneOf, &vec![Sickness::Slow(ms(delay)); sick]);
+        assert_waits_at_most(2_000, &plan, &[1, 2, 4, 5, 7]);
+    }
+}
+
+/// The two old clients have no more tasks than there are permits, so they are in no queue.
+#[test]
+fn p3_new_clients_of_a_slow_master_get_their_share_of_a_large_semaphore() {
+    for (delay, latecomers) in [(120, 1), (120, 4), (250, 4)] {
+        let plan = Plan {
+            latecomers,
+            ..large(&[Sickness::Slow(ms(delay))])
+        };
+        assert_waits_at_most(2_000, &plan, &[0]);
+    }
+}
+
+/// Otherwise each request would begin in the slow master's queue.
+#[test]
+fn p3_a_process_remembers_where_it_has_followed_the_others() {
+    let plan = Plan {
+        latecomers: 4,
+        ..small(&[Sickness::Slow(ms(200))])
+    };
+    let fewest = run_with_seed(0, &plan).recent_of_least_served();
+    assert!(fewest >= 60, "{fewest}");
+}
+
+/// That client moves alone, and the others can't see why.
+#[test]
+fn p3_a_master_that_is_slow_for_one_client_starves_nobody_of_permits() {
+    let sickness = [Sickness::SlowForOne(ms(250))];
+    assert_waits_at_most(2_000, &large(&sickness), &[0]);
+    assert_waits_at_most(2_000, &small(&sickness), &[0, 1, 2, 3, 4, 5]);
+}
+
+/// An offer that waited for the reply to a join would no longer be reserved.
+#[test]
+fn p3_a_client_beside_the_queues_distant_master_gets_its_share_of_a_large_semaphore() {
+    for far in [80, 200] {
+        let plan = Plan {
+            layout: Layout::Outpost(QUEUES_MASTER),
+            far: ms(far),
+            ..large(&[])
+        };
+        assert_waits_at_most(4_000, &plan, &[0, 2]);
+    }
+}
+
+#[test]
+fn p3_a_client_far_from_the_queue_gets_more_than_one_permit_for_each_round_trip() {
+    let plan = Plan {
+        layout: Layout::Outpost(0),
+        far: ms(200),
+        ..large(&[])
+    };
+    let fewest = run_with_seed(0, &plan).recent_of_least_served();
+    assert!(fewest as u32 * plan.far > ms(7_500), "{fewest}");
+}
+
+#[test]
+fn p3_an_offered_permit_stays_reserved_until_a_distant_client_has_tried_it() {
+    let plan = Plan {
+        layout: Layout::Outpost(0),
+        far: ms(290),
+        ..small(&[])
+    };
+    assert_waits_at_most(2_000, &plan, &[0, 1]);
+}
