@@ -1,8 +1,8 @@
 //! Breaks a tie: several clients have asked at once, and none has a quorum.
 //!
 //! The client that got the key on the [queue master](crate::coordinator::Masters::queue_master)
-//! keeps its grants, and asks the other masters again. All other clients release theirs. If that
-//! master is slow, a request that can wait for a permit releases its grants too, and queues.
+//! keeps its grants, and asks the other masters again. All other clients release theirs. A request
+//! that can wait for a permit always releases its grants, because the queue then assigns that permit.
 
 use std::time::Duration;
 
@@ -47,6 +47,10 @@ impl TieBreak {
     ) -> bool {
         let masters = claim.masters().clone();
         let key = claim.key.clone();
+        // During a tie-break, the tasks behind this one would miss a semaphore's other permits.
+        if self.will_queue && permits::parse_key(&key).is_some() {
+            return false;
+        }
         let replies = claim.takes();
         if replies.may_have_agreed().is_empty() {
             return false;
@@ -59,15 +63,9 @@ impl TieBreak {
             .min(terms.window())
             .saturating_sub(replies.elapsed());
         replies.await_replies(limit, is_connecting).await;
-        let Some(choice) = masters.choose_queue(&key, replies.may_answer(), false) else {
+        let Some(queue_master) = masters.queue_master(&key, replies.may_answer()) else {
             return false;
         };
-        // A tie-break through a slow master takes several of its round trips. Meanwhile, later
-        // requests would keep getting a semaphore's other permits.
-        if self.will_queue && choice.pace.is_slow() && permits::parse_key(&key).is_some() {
-            return false;
-        }
-        let queue_master = choice.master;
 
         // The losers of a tie release their keys within this time. Keys that stay longer belong to
         // a client that has a quorum without the queue master.
