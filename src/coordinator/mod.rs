@@ -323,13 +323,7 @@ impl Masters {
         let key = semaphore.as_deref().unwrap_or(key);
         let followed = self.local_queues.followed_master(key);
         self.with_queue_servers(|servers| {
-            let followed = followed
-                .filter(|master| candidates.contains(*master) && servers.sound().contains(*master));
-            servers.choose(
-                key,
-                followed.map_or(candidates, MasterSet::only),
-                keeps_order,
-            )
+            servers.choose(key, servers.narrow(candidates, followed), keeps_order)
         })
     }
 

@@ -129,6 +129,14 @@ impl QueueServers<'_> {
         })
     }
 
+    /// Narrows `candidates` to the master to which the process has `followed` others, as long as that
+    /// master is a sound candidate.
+    pub(crate) fn narrow(&self, candidates: MasterSet, followed: Option<usize>) -> MasterSet {
+        followed
+            .filter(|master| candidates.contains(*master) && self.sound().contains(*master))
+            .map_or(candidates, MasterSet::only)
+    }
+
     /// The masters that can keep any request's queue, and are neither slow nor silent.
     pub(crate) fn sound(&self) -> MasterSet {
         let is_sound = |server: &QueueServer| {

@@ -222,11 +222,11 @@ impl<'a> Waiter<'a> {
             place.woken().now_or_never();
         }
         tokio::select! {
-                   biased;
-                   result = self.joiner.join(place, plan) => result,
-                   () = place.woken(), if is_urgent => self.wake_up(place),
-        () = sleep(SECOND_JOIN_DELAY), if joins_twice => StepResult::Done,
-               }
+            biased;
+            result = self.joiner.join(place, plan) => result,
+            () = place.woken(), if is_urgent => self.wake_up(place),
+            () = sleep(SECOND_JOIN_DELAY), if joins_twice => StepResult::Done,
+        }
     }
 
     /// Sleeps for a jittered backoff, without joining a master's queue. A reconnection, or a release
