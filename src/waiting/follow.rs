@@ -21,7 +21,7 @@ use crate::core::MasterSet;
 use crate::format::key;
 use crate::master::read::{Content, Query};
 
-/// A request that has lost this many offers acts even if no sound master has other waiters.
+/// A request that has lost this many offers is unlikely to be merely unlucky.
 const TOO_MANY_LOST_OFFERS: u8 = 2;
 
 /// Decides where a request that has lost an offer joins next.
@@ -34,8 +34,14 @@ pub(super) async fn after_lost_offer(
     let own = place.with_queue(|queue| queue.wake_source().master());
     let own = own.flatten().map_or(MasterSet::EMPTY, MasterSet::only);
     let sound = masters.with_sound_queues();
-    let mut next = find_waiters(masters, semaphore, sound.without(own)).await;
-    if next.is_none() && plan.lost_offers >= TOO_MANY_LOST_OFFERS {
+    let keeps_losing = plan.lost_offers >= TOO_MANY_LOST_OFFERS;
+    // Some clients may be unable to use the usual master. If the others returned to it as readily as
+    // they leave it, the two queues would never merge.
+    let mut next = None;
+    if keeps_losing || !masters.has_followed_others(semaphore) {
+        next = find_waiters(masters, semaphore, sound.without(own)).await;
+    }
+    if next.is_none() && keeps_losing {
         if own.without(sound).is_empty() {
             // The winners may queue on a master that is slow only for this client.
             plan.joins_all = sound != masters.every();

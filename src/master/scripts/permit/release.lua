@@ -13,6 +13,11 @@ if token ~= ARGV[1] then
   leave(KEYS[1], KEYS[2], ARGV[2], token, ARGV[1])
 end
 if token ~= false and token ~= ARGV[1] then
+  -- The other token may be a dead client's, while a quorum has just freed the permit. A token of
+  -- zeros frees nothing: it only passes an offer on.
+  if token and string.find(ARGV[1], '[^0]') then
+    offer(KEYS[1], KEYS[3], KEYS[4])
+  end
   return 0
 end
 if offer(KEYS[1], KEYS[3], KEYS[4]) then
