@@ -55,12 +55,12 @@ impl Contender for Semaphore<'_> {
     ) -> Result<Arc<LeaseState>, LockError> {
         let mut result = match trigger {
             // When many permits are released at once, two processes may try the same permit. A
-            // request that keeps losing such races keeps its place at the head of this process's
+            // request that has lost such a race keeps its place at the head of this process's
             // queue. Otherwise the requests behind it would take the offers that arrive meanwhile.
-            Trigger::Permit(number) if progress.attempts() > 1 => {
-                self.try_permit(number, None, progress).await
+            Trigger::Permit { number, has_lost } => {
+                self.try_permit(number, place.take_if(|_| !has_lost), progress)
+                    .await
             }
-            Trigger::Permit(number) => self.try_permit(number, place.take(), progress).await,
             _ => {
                 self.try_permit(self.pick_first_permit(progress).await, None, progress)
                     .await

@@ -118,7 +118,11 @@ pub(crate) enum Trigger {
     IgnoringQueue,
     /// The request was told that the semaphore permit with this number is free. That *offer* comes
     /// from the permit's release, or from a master's reply when the request joins its queue.
-    Permit(u16),
+    Permit {
+        number: u16,
+        /// The request has already lost an offered permit to another client.
+        has_lost: bool,
+    },
 }
 
 /// Acquires the lock: makes a first attempt unless other tasks of this process are ahead, and then

@@ -50,7 +50,7 @@ pub(super) struct WaiterState {
     turns: Turns,
     /// The request has tried an offered permit since its last join.
     has_lost_offer: bool,
-    /// How many offered permits the request has tried.
+    /// How many offered permits the request has tried since another task last reacted to a loss.
     lost_offers: u8,
     /// The request has been woken since its last join or attempt.
     is_woken: bool,
@@ -211,7 +211,9 @@ impl WaiterState {
             StepResult::Turn(turn @ (Turn::AlreadyHead | Turn::MustJoin)) => {
                 self.turn = turn;
                 // Many tasks can lose at once, and one reaction is enough for all.
-                self.has_lost_offer &= !context.is_offer_outdated;
+                if context.is_offer_outdated {
+                    (self.has_lost_offer, self.lost_offers) = (false, 0);
+                }
                 // Offers go stale during an attempt, and could keep the request from joining.
                 if self.turns.must_join_all(context.waited)
                     || self.has_lost_offer && context.waited >= PASSED_OVER_FOR
@@ -223,9 +225,10 @@ impl WaiterState {
             StepResult::BackedOff => Step::TakeOffer(permits),
             // A request that gets the permit takes no more steps, so count the offer as lost.
             StepResult::OfferTaken(Some(number)) => {
+                let has_lost = self.lost_offers > 0;
                 self.has_lost_offer = true;
                 self.lost_offers = self.lost_offers.saturating_add(1);
-                Step::Try(Trigger::Permit(number))
+                Step::Try(Trigger::Permit { number, has_lost })
             }
             StepResult::OfferTaken(None) if self.has_backed_off => Step::Try(Trigger::Retry),
             StepResult::OfferTaken(None) => self.join(context),

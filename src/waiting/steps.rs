@@ -137,7 +137,7 @@ pub(super) struct StepContext {
     pub(super) is_behind: bool,
     /// A quorum has reported a holder that wakes nobody, within [`OTHER_MASTERS_READ_INTERVAL`].
     pub(super) is_key_confirmed: bool,
-    /// The process has reacted to a lost offer since this request took its last one.
+    /// Another task has reacted to a lost offer since this request took its last one.
     pub(super) is_offer_outdated: bool,
     pub(super) queue_pace: Pace,
 }

@@ -38,7 +38,8 @@ pub(super) struct Waiter<'a> {
     pub(super) arrival: Option<u64>,
     /// Whether the last reply to a join said that another process is first. `None` before any join.
     is_behind: Option<bool>,
-    /// The generation of the last offer of a permit that the request has taken.
+    /// The generation of the last offer of a permit that the request has taken, until the request
+    /// itself reacts to its loss.
     offer_generation: Option<u32>,
     /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
     is_poller: bool,
@@ -209,6 +210,7 @@ impl<'a> Waiter<'a> {
         let Joiner { masters, key, .. } = self.joiner;
         if plan.lost_offers > 0 {
             follow::after_lost_offer(masters, key, place, &mut plan).await;
+            self.offer_generation = None;
         }
         let is_urgent = plan.joins_several() || matches!(self.joiner.access, Access::OneOf(_));
         let is_far = |master: usize| masters.all[master].shortest_round_trip() > SECOND_JOIN_DELAY;
