@@ -327,16 +327,14 @@ impl Masters {
         })
     }
 
-    /// Whether this process has left the master that it would choose for the semaphore's queue.
-    pub(crate) fn has_followed_others(&self, semaphore: &[u8]) -> bool {
-        let every = self.every();
-        let usual = self.with_queue_servers(|servers| servers.choose(semaphore, every, false));
-        usual.map(|choice| choice.master) != self.queue_master(semaphore, every)
-    }
-
     /// See [`QueueServers::sound`].
     pub(crate) fn with_sound_queues(&self) -> MasterSet {
         self.with_queue_servers(|servers| servers.sound())
+    }
+
+    /// See [`QueueServers::sound_below`].
+    pub(crate) fn sound_queues_below(&self, master: usize, key: &[u8]) -> MasterSet {
+        self.with_queue_servers(|servers| servers.sound_below(master, key))
     }
 
     fn with_queue_servers<T>(&self, decide: impl FnOnce(QueueServers<'_>) -> T) -> T {

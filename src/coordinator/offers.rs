@@ -5,7 +5,7 @@
 pub(crate) struct Offers {
     /// The numbers of the permits that no task has tried.
     permits: Vec<u16>,
-    generation: u32,
+    generation: u64,
 }
 
 impl Offers {
@@ -25,11 +25,11 @@ impl Offers {
     /// Forgets the offers after a task has lost one, because others have probably taken the rest too.
     pub(crate) fn discard(&mut self) {
         self.permits.clear();
-        self.generation = self.generation.wrapping_add(1);
+        self.generation += 1;
     }
 
-    /// Changes at each [`discard`](Self::discard).
-    pub(crate) fn generation(&self) -> u32 {
+    /// Grows at each [`discard`](Self::discard). A new local queue starts again at 0.
+    pub(crate) fn generation(&self) -> u64 {
         self.generation
     }
 

@@ -148,6 +148,16 @@ impl QueueServers<'_> {
         })
     }
 
+    /// The sound masters that rank below this one for the key.
+    pub(crate) fn sound_below(&self, master: usize, key: &[u8]) -> MasterSet {
+        let sound = self.sound();
+        let with_id = |master: usize| Some((master, self.servers[master].as_ref()?.id));
+        MasterSet::of(self.servers.len(), |other| {
+            let pair = [master, other].into_iter().filter_map(with_id);
+            sound.contains(other) && lead(pair, key) != Some(other)
+        })
+    }
+
     /// Whether the server is slow, and its distance does not explain that.
     fn is_slow_for_its_distance(&self, server: &QueueServer) -> bool {
         let was_faster = is_much_slower(server, server.shortest_round_trip);

@@ -55,10 +55,13 @@ impl Contender for Semaphore<'_> {
     ) -> Result<Arc<LeaseState>, LockError> {
         let mut result = match trigger {
             // When many permits are released at once, two processes may try the same permit. A
-            // request that has lost such a race keeps its place at the head of this process's
+            // request that keeps losing such races keeps its place at the head of this process's
             // queue. Otherwise the requests behind it would take the offers that arrive meanwhile.
-            Trigger::Permit { number, has_lost } => {
-                self.try_permit(number, place.take_if(|_| !has_lost), progress)
+            Trigger::Permit {
+                number,
+                keeps_losing,
+            } => {
+                self.try_permit(number, place.take_if(|_| !keeps_losing), progress)
                     .await
             }
             _ => {

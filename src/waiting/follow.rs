@@ -22,7 +22,7 @@ use crate::format::key;
 use crate::master::read::{Content, Query};
 
 /// A request that has lost this many offers is unlikely to be merely unlucky.
-const TOO_MANY_LOST_OFFERS: u8 = 2;
+const TOO_MANY_LOST_OFFERS: u8 = 3;
 
 /// Decides where a request that has lost an offer joins next.
 pub(super) async fn after_lost_offer(
@@ -31,18 +31,21 @@ pub(super) async fn after_lost_offer(
     place: &Place,
     plan: &mut JoinPlan,
 ) {
-    let own = place.with_queue(|queue| queue.wake_source().master());
-    let own = own.flatten().map_or(MasterSet::EMPTY, MasterSet::only);
+    let Some(own) = masters.queue_master(semaphore, masters.every()) else {
+        return;
+    };
     let sound = masters.with_sound_queues();
-    let keeps_losing = plan.lost_offers >= TOO_MANY_LOST_OFFERS;
-    // Some clients may be unable to use the usual master. If the others returned to it as readily as
-    // they leave it, the two queues would never merge.
-    let mut next = None;
-    if keeps_losing || !masters.has_followed_others(semaphore) {
-        next = find_waiters(masters, semaphore, sound.without(own)).await;
-    }
-    if next.is_none() && keeps_losing {
-        if own.without(sound).is_empty() {
+    let has_lost_too_many = plan.lost_offers >= TOO_MANY_LOST_OFFERS;
+    // If processes moved both ways at their first loss, two queues could keep trading them. Those on
+    // the master of lower rank may also be unable to return.
+    let others = if has_lost_too_many || !sound.contains(own) {
+        sound.without(MasterSet::only(own))
+    } else {
+        masters.sound_queues_below(own, semaphore)
+    };
+    let mut next = find_waiters(masters, semaphore, others).await;
+    if next.is_none() && has_lost_too_many {
+        if sound.contains(own) {
             // The winners may queue on a master that is slow only for this client.
             plan.joins_all = sound != masters.every();
             plan.left_out = sound;

@@ -120,8 +120,8 @@ pub(crate) enum Trigger {
     /// from the permit's release, or from a master's reply when the request joins its queue.
     Permit {
         number: u16,
-        /// The request has already lost an offered permit to another client.
-        has_lost: bool,
+        /// The request has already lost several offered permits to other clients.
+        keeps_losing: bool,
     },
 }
 

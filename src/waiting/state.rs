@@ -225,10 +225,13 @@ impl WaiterState {
             StepResult::BackedOff => Step::TakeOffer(permits),
             // A request that gets the permit takes no more steps, so count the offer as lost.
             StepResult::OfferTaken(Some(number)) => {
-                let has_lost = self.lost_offers > 0;
+                let keeps_losing = self.lost_offers > 1;
                 self.has_lost_offer = true;
                 self.lost_offers = self.lost_offers.saturating_add(1);
-                Step::Try(Trigger::Permit { number, has_lost })
+                Step::Try(Trigger::Permit {
+                    number,
+                    keeps_losing,
+                })
             }
             StepResult::OfferTaken(None) if self.has_backed_off => Step::Try(Trigger::Retry),
             StepResult::OfferTaken(None) => self.join(context),

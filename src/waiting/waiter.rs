@@ -40,7 +40,7 @@ pub(super) struct Waiter<'a> {
     is_behind: Option<bool>,
     /// The generation of the last offer of a permit that the request has taken, until the request
     /// itself reacts to its loss.
-    offer_generation: Option<u32>,
+    offer_generation: Option<u64>,
     /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
     is_poller: bool,
     #[cfg(feature = "metrics")]
@@ -145,7 +145,7 @@ impl<'a> Waiter<'a> {
                 is_behind: self.is_behind == Some(true),
                 queue_pace: self.joiner.queue_pace(waited, progress.limits.is_fair),
                 is_offer_outdated: self.offer_generation.is_some()
-                    && self.offer_generation != generation(),
+                    && self.offer_generation < generation(),
                 is_key_confirmed: self.joiner.is_key_confirmed(),
             };
             if context.is_fair && matches!(result, StepResult::NoQueue) {

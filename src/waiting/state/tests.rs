@@ -68,3 +68,23 @@ fn p3_a_process_is_silent_only_if_its_score_stays() {
         assert!(matches!(step(turn, 1_000), Step::Join(plan) if plan.unresponsive_score == silent));
     }
 }
+
+/// If each task of a distant process kept its place for such losses, they would try one at a time.
+#[test]
+fn p3_lost_offers_count_only_until_another_task_has_reacted_to_them() {
+    for is_offer_outdated in [false, true] {
+        let mut state = WaiterState::new(MasterSet::first(3));
+        let context = StepContext {
+            is_offer_outdated,
+            ..StepContext::default()
+        };
+        let results = [StepResult::Begin, HEAD, StepResult::OfferTaken(Some(1))].repeat(3);
+        let step = |result| state.step(Access::OneOf(2), result, context);
+        let last = Vec::from_iter(results.into_iter().map(step)).pop();
+        let trigger = Trigger::Permit {
+            number: 1,
+            keeps_losing: !is_offer_outdated,
+        };
+        assert_eq!(last, Some(Step::Try(trigger)));
+    }
+}

@@ -106,3 +106,33 @@ fn p3_an_offered_permit_stays_reserved_until_a_distant_client_has_tried_it() {
     };
     assert_waits_at_most(2_000, &plan, &[0, 1]);
 }
+
+/// The releases don't delete that key, but must still wake the waiters.
+#[test]
+fn p3_a_dead_clients_key_on_the_queues_master_starves_nobody_of_the_only_permit() {
+    for sickness in [Sickness::Leftover, Sickness::CutOffHolder] {
+        let plan = Plan {
+            clients: 4,
+            latecomers: 1,
+            permits: 1,
+            spread: ms(50),
+            pause: ms(20),
+            ..beside(Load::OneOf, &[sickness])
+        };
+        assert_waits_at_most(2_000, &plan, &[1933]);
+    }
+}
+
+/// Split votes wait for the very slow master, so both rivals lose, and each looks for the other.
+#[test]
+fn p3_two_queues_of_a_semaphore_merge_although_one_client_cannot_return() {
+    let plan = Plan {
+        tasks: 12,
+        permits: 8,
+        pause: ms(20),
+        layout: Layout::Scattered,
+        far: ms(10),
+        ..small(&[Sickness::Slow(ms(496)), Sickness::SlowForOne(ms(69))])
+    };
+    assert_waits_at_most(2_000, &plan, &[65]);
+}
