@@ -73,6 +73,11 @@ async fn each_variable_gives_the_clean_result_or_names_the_cause() {
         assert!(rows.iter().any(|row| rest.starts_with(row.0)), "{rest}");
     }
 
+    // The exit status of `status` changes when the pause ends, so that must not happen among the rows.
+    let lock = format!("redquorum --config= -m {url} run a -- true");
+    let after_pause = with_variable(&host, "MAX_PAUSE", "3s", &lock).await;
+    assert_eq!(after_pause.status, Some(0), "{}", after_pause.err);
+
     let mut flaws = Vec::new();
     for (name, value, command, understood) in rows {
         if name.starts_with("TLS") && !cfg!(feature = "tls") {
