@@ -6,7 +6,9 @@
 //! requester then gave up, nobody would do the work.
 //!
 //! So after a fault, a request believes a refusal only if reads before and after that refusal show
-//! none of its own tokens. It may still give way to a rival's leftover, because that rival goes on.
+//! none of its own tokens. Those reads can miss a silent master, so such a request also never gives
+//! way to a token that no quorum shows. A request without a fault may give way to a rival's leftover,
+//! because that rival goes on.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -34,6 +36,8 @@ pub(super) struct SentTokens {
     /// How many of the tokens belong to the latest try.
     sent_in_try: usize,
     doubt: Doubt,
+    /// Whether a key of the request may have stayed on a master. No read clears this.
+    pub(super) has_had_fault: bool,
 }
 
 impl SentTokens {
@@ -42,7 +46,13 @@ impl SentTokens {
         self.sent_in_try = 0;
         if verdict == Verdict::Away {
             self.doubt = Doubt::Unchecked;
+            self.has_had_fault = true;
         }
+    }
+
+    pub(super) fn record_fault(&mut self) {
+        self.has_had_fault = true;
+        self.record_doubt();
     }
 
     pub(super) fn record_sent(&mut self, claim: &Claim) {

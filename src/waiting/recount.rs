@@ -25,7 +25,7 @@ pub(crate) async fn classify_refusal(
         .report()
         .is_some_and(|report| report.has_fault(may_have_key))
     {
-        progress.record_doubt();
+        progress.record_fault();
     }
     refused
 }

@@ -54,6 +54,49 @@ fn p4_a_lock_that_is_partly_free_is_busy_soon_after_a_stall() {
     }
 }
 
+/// Asks for a lock whose key is on one of three masters for 4 s. Another master gets this `health`
+/// after `healthy_for` ms, and the request starts after 100 ms.
+fn ask_beside_a_single_key(kind: Kind, health: Health, healthy_for: u64) -> Result<(), String> {
+    let mut sim = Simulation::of(3);
+    let mut answer = sim.start(0, async move |redlock| {
+        sleep(ms(100)).await;
+        let mut call = kind.call(redlock, "a").size(1);
+        call.fail_if_busy = true;
+        call.acquire(Wait::Forever).await.map(drop)
+    });
+    sim.run_until(0);
+    sim.world.masters[0].run(&format!("SET {} rival PX 4000", kind.key("a")));
+    sim.run_until(healthy_for);
+    match health {
+        Health::Down => sim.world.kill(1),
+        _ => sim.world.set_health(1, health),
+    }
+    sim.run_until(6_000);
+    answer.try_recv().unwrap().map_err(|error| {
+        assert!(error.is_busy(), "{kind:?}: {error}");
+        error.to_string()
+    })
+}
+
+/// The stalled master may have the request's key. If the rival gave way to that key too, nobody
+/// would do the work.
+#[test]
+fn p4_after_an_unanswered_attempt_a_request_does_not_give_way_to_a_single_key() {
+    for kind in waiting_kinds() {
+        let answer = ask_beside_a_single_key(kind, Health::Stalled, 99);
+        assert_eq!(answer, Ok(()), "{kind:?}");
+    }
+}
+
+/// The key may be a holder's whose other master is down. Retries would hinder its repair.
+#[test]
+fn a_request_that_has_left_no_key_gives_way_to_a_single_key() {
+    for kind in waiting_kinds() {
+        let answer = ask_beside_a_single_key(kind, Health::Down, 10);
+        assert!(answer.is_err(), "{kind:?}");
+    }
+}
+
 /// Kills all masters, restarts them after `downtime`, and runs until all waits are over.
 fn restart(sim: &mut Simulation, downtime: u64) {
     sim.run_until(0);
