@@ -189,7 +189,8 @@ pub enum Wait {
     /// connection.
     No,
     /// The request waits for up to this long. An attempt that is under way at the limit is the
-    /// last. If none is under way, the request makes one more attempt.
+    /// last. If none is under way, the request makes one more attempt. On a busy semaphore, that
+    /// attempt can take two round trips for each permit.
     For(Duration),
     /// The request waits until it has the lock, however long the masters are down.
     Forever,

@@ -26,8 +26,8 @@ fn silent(millis: u64) -> QueueServer {
     }
 }
 
-/// The choice among these servers, which are in the order of their rank for the key.
-fn choose(ranked: &[QueueServer], keeps_order: bool) -> Option<Choice> {
+/// Asks a question about these servers, which are in the order of their rank for the key.
+fn ask<T>(ranked: &[QueueServer], question: impl FnOnce(QueueServers<'_>) -> T) -> T {
     let mut ids = Vec::from_iter((0..ranked.len()).map(|id| (id, id as u64)));
     let servers = Vec::from_iter(ranked.iter().map(|server| {
         let id = lead(ids.iter().copied(), KEY).unwrap();
@@ -35,13 +35,17 @@ fn choose(ranked: &[QueueServer], keeps_order: bool) -> Option<Choice> {
         let id = id as u64;
         Some(QueueServer { id, ..*server })
     }));
-    let servers = QueueServers {
+    question(QueueServers {
         servers: &servers,
         reachable: MasterSet::of(ranked.len(), |master| ranked[master].silence.is_none()),
         quorum: Quorum::majority(ranked.len()).unwrap(),
         short_timeout: SHORT_TIMEOUT,
-    };
-    servers.choose(KEY, MasterSet::first(ranked.len()), keeps_order)
+    })
+}
+
+fn choose(ranked: &[QueueServer], keeps_order: bool) -> Option<Choice> {
+    let all = MasterSet::first(ranked.len());
+    ask(ranked, |servers| servers.choose(KEY, all, keeps_order))
 }
 
 #[test]
@@ -110,4 +114,34 @@ fn p3_a_fair_request_waits_longer_for_a_master_and_longest_for_the_only_one() {
     assert_eq!(waits(&[near]), [Some(50), Some(2_000)]);
     assert_eq!(waits(&[silent(1_500)]), [None, Some(2_000)]);
     assert_eq!(waits(&[silent(2_000)]), [None, None]);
+}
+
+#[test]
+fn p3_a_process_follows_others_only_to_a_sound_master() {
+    let near = server(1, 1);
+    let refusing = QueueServer {
+        refuses_writes: true,
+        ..near
+    };
+    let all = MasterSet::first(3);
+    let others = all.without(MasterSet::only(1));
+    // The second master, the candidates after following others to it, and the sound masters that
+    // rank below the first.
+    let table = [
+        (near, MasterSet::only(1), vec![1, 2]),
+        (server(1, 200), all, vec![2]),
+        (server(200, 200), all, vec![2]),
+        (silent(0), all, vec![2]),
+        (refusing, all, vec![2]),
+    ];
+    for (second, narrowed, below_first) in table {
+        ask(&[near, second, near], |servers| {
+            let below = |master| Vec::from_iter(servers.sound_below(master, KEY).iter());
+            assert_eq!(servers.narrow(all, Some(1)), narrowed, "{second:?}");
+            assert_eq!(servers.narrow(others, Some(1)), others, "{second:?}");
+            assert_eq!(servers.narrow(all, None), all, "{second:?}");
+            assert_eq!(below(0), below_first, "{second:?}");
+            assert!(below(2).is_empty(), "{second:?}");
+        });
+    }
 }
