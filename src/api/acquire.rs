@@ -118,7 +118,11 @@ impl<K: Kind> Request<K> {
     /// reads its keys and tries once more, so that the key of its own unanswered attempt never counts
     /// as a holder. If the masters forbid scripts, `PTTL` or `TIME`, it can't read them, and such a
     /// key can make the lock seem busy. So can the key of a client that has crashed or given up.
-    /// After a fault, a tie with a key that stays on less than a quorum counts as an outage.
+    ///
+    /// After a fault, the answer "busy" also needs a holder that shows on a quorum. If the holder's own
+    /// quorum includes a stalled master, the request waits until the holder has repaired or released
+    /// the lock. Without a fault, a quorum of refusals is enough. So if several requests tie, and each
+    /// misses the reply of the master that granted it, all of them can be told "busy".
     ///
     /// A client that asks after the holder has finished gets the lock too. That is likely for short
     /// work after an outage, because clients then retry at different moments. If the work must not

@@ -37,7 +37,7 @@ pub(super) struct SentTokens {
     sent_in_try: usize,
     doubt: Doubt,
     /// Whether a key of the request may have stayed on a master. No read clears this.
-    pub(super) has_had_fault: bool,
+    has_had_fault: bool,
 }
 
 impl SentTokens {
@@ -99,7 +99,8 @@ pub(super) async fn verdict(refused: &mut LockError, progress: &WaitProgress) ->
 }
 
 /// Reads all keys of the request, and returns the masters that have one of its tokens. Without a
-/// quorum of answers, it also returns the masters that have not answered.
+/// quorum of answers, it also returns the masters that have not answered. After a fault, a rival's
+/// token counts like its own, unless some key has a holder.
 async fn find_own_tokens(progress: &WaitProgress) -> Vec<(usize, Fault)> {
     let masters = &progress.masters();
     let keys = progress.with_sent_tokens(|sent| Vec::from_iter(sent.keys.clone()));
@@ -118,7 +119,12 @@ async fn find_own_tokens(progress: &WaitProgress) -> Vec<(usize, Fault)> {
         reading = read(masters, &keys, progress).await;
     }
     let answered = reading.masters_with_only(|_| true);
-    let with_token = masters_with(&own, &reading);
+    let has_had_fault = progress.with_sent_tokens(|sent| sent.has_had_fault);
+    let with_token = if has_had_fault && !has_holder(&reading) {
+        answered.without(reading.masters_with_only(|content| content.shares().is_empty()))
+    } else {
+        masters_with(&own, &reading)
+    };
     let mut faults = Vec::from_iter(with_token.iter().map(|master| (master, Fault::Leftover)));
     // An ACL may forbid reads for good. The refusal then has to stand without them.
     let forbidden = reading.faults.iter();
@@ -150,6 +156,11 @@ async fn read<'a>(
     let mut reading = Reading::new(masters, masters.every(), query);
     let _ = timeout(query.timeout, reading.decide(|_| false)).await;
     reading
+}
+
+/// Whether a quorum shows the same token at one of the keys.
+fn has_holder(reading: &Reading<'_>) -> bool {
+    reading.views().any(|view| view.holders().next().is_some())
 }
 
 /// The masters that have shown one of these tokens.

@@ -128,11 +128,6 @@ impl WaitProgress {
         }
     }
 
-    /// Whether a `fail_if_busy` request has met an outage, or has missed a reply to an attempt.
-    pub(super) fn has_had_fault(&self) -> bool {
-        self.limits.fails_if_busy() && self.with_sent_tokens(|sent| sent.has_had_fault)
-    }
-
     /// Records that the request starts again, after this verdict.
     pub(super) fn record_restart(&self, verdict: Verdict) {
         if self.limits.fails_if_busy() {

@@ -40,7 +40,7 @@ impl UndecidedRetries {
         progress: &WaitProgress,
     ) -> Verdict {
         let patience = progress.limits.patience;
-        let mut evidence = match judge(refused, Evidence::FinalVotes, patience) {
+        let evidence = match judge(refused, Evidence::FinalVotes, patience) {
             Verdict::Ask(question) => {
                 Box::pin(self.answer(question, contender, refused, progress)).await
             }
@@ -48,9 +48,6 @@ impl UndecidedRetries {
         };
         if evidence == Evidence::RivalStays {
             progress.record_doubt();
-            if progress.has_had_fault() {
-                evidence = Evidence::RivalStaysAfterFault;
-            }
         }
         let verdict = judge(refused, evidence, patience);
         if let (Verdict::Away, LockError::Taken { report, .. }) = (verdict, &*refused) {

@@ -55,13 +55,12 @@ pub(super) enum Evidence {
     /// A token stays on too few masters to show a holder. It is a leftover, or belongs to a holder
     /// whose other masters are unreachable. More attempts would only hinder that holder's repair.
     RivalStays,
-    /// The same, but a fault may have left a key of this request, to which that rival may give way.
-    RivalStaysAfterFault,
     /// The time for repeating undecided attempts is over.
     OutOfTime,
     /// A `fail_if_busy` request has released all its locks, and is about to give up.
     GivingUp(Doubt),
     /// A read has shown one of the request's own tokens, or has had too few answers to rule that out.
+    /// Or it has shown only a tie, in which the rivals may give way to such a token.
     MayBeOwnToken,
     NoOwnToken(Doubt),
 }
@@ -98,7 +97,7 @@ pub(super) fn judge(refused: &LockError, evidence: Evidence, patience: Patience)
 
         // `fail_if_busy` takes "busy" to mean that somebody else does the work. Neither a tie that
         // is still open nor its own key shows that.
-        OutOfTime | RivalStaysAfterFault if patience == Patience::FailsIfBusy => Away,
+        OutOfTime if patience == Patience::FailsIfBusy => Away,
         GivingUp(doubt) if by_votes == Busy && doubt != Doubt::None => Ask(Question::OwnTokens),
         MayBeOwnToken => Away,
         // The request's own key may have been removed between the attempt and the read.

@@ -85,7 +85,6 @@ fn p2_the_verdict_after_a_second_look() {
         ("yes no no",       RivalsHaveLeft,                    [Undecided; 2]),
         ("yes no no",       RivalHasWon,                       [Busy; 2]),
         ("yes no no",       RivalStays,                        [Busy; 2]),
-        ("yes no no",       RivalStaysAfterFault,              [Away, Busy]),
         ("yes no no",       OutOfTime,                         [Away, Busy]),
     ];
     for (replies, evidence, expected) in table {

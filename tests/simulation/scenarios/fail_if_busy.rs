@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use redquorum::{LockError, Wait};
 use redquorum_test_support::kind::Kind;
+use tokio::sync::oneshot::Receiver;
 use tokio::time::sleep;
 
 use crate::engine::clock::{ms, now};
@@ -54,28 +55,26 @@ fn p4_a_lock_that_is_partly_free_is_busy_soon_after_a_stall() {
     }
 }
 
-/// Asks for a lock whose key is on one of three masters for 4 s. Another master gets this `health`
-/// after `healthy_for` ms, and the request starts after 100 ms.
-fn ask_beside_a_single_key(kind: Kind, health: Health, healthy_for: u64) -> Result<(), String> {
-    let mut sim = Simulation::of(3);
-    let mut answer = sim.start(0, async move |redlock| {
+/// Starts a request, and runs until its client is connected.
+fn ask_after_100_ms(sim: &mut Simulation, kind: Kind) -> Receiver<Result<(), LockError>> {
+    let answer = sim.start(0, async move |redlock| {
         sleep(ms(100)).await;
         let mut call = kind.call(redlock, "a").size(1);
         call.fail_if_busy = true;
         call.acquire(Wait::Forever).await.map(drop)
     });
     sim.run_until(0);
+    answer
+}
+
+/// Asks for a lock whose key is on one of three masters for 4 s, after this fault of another master.
+fn ask_beside_a_single_key(kind: Kind, fault: fn(&mut Simulation)) -> Result<(), LockError> {
+    let mut sim = Simulation::of(3);
+    let mut answer = ask_after_100_ms(&mut sim, kind);
     sim.world.masters[0].run(&format!("SET {} rival PX 4000", kind.key("a")));
-    sim.run_until(healthy_for);
-    match health {
-        Health::Down => sim.world.kill(1),
-        _ => sim.world.set_health(1, health),
-    }
+    fault(&mut sim);
     sim.run_until(6_000);
-    answer.try_recv().unwrap().map_err(|error| {
-        assert!(error.is_busy(), "{kind:?}: {error}");
-        error.to_string()
-    })
+    answer.try_recv().unwrap()
 }
 
 /// The stalled master may have the request's key. If the rival gave way to that key too, nobody
@@ -83,8 +82,27 @@ fn ask_beside_a_single_key(kind: Kind, health: Health, healthy_for: u64) -> Resu
 #[test]
 fn p4_after_an_unanswered_attempt_a_request_does_not_give_way_to_a_single_key() {
     for kind in waiting_kinds() {
-        let answer = ask_beside_a_single_key(kind, Health::Stalled, 99);
-        assert_eq!(answer, Ok(()), "{kind:?}");
+        let answer = ask_beside_a_single_key(kind, |sim| sim.world.set_health(1, Health::Stalled));
+        assert!(answer.is_ok(), "{kind:?}: {answer:?}");
+    }
+}
+
+/// Each rival may be in the same position, with its key on a master that it can't reach.
+#[test]
+fn p4_after_an_outage_refusals_by_different_keys_show_no_holder() {
+    for kind in waiting_kinds() {
+        let mut sim = Simulation::of(3);
+        let mut answer = ask_after_100_ms(&mut sim, kind);
+        for master in [0, 2] {
+            let key = kind.key("a");
+            sim.world.masters[master].run(&format!("SET {key} rival{master} PX 5000"));
+        }
+        sim.world.set_health_of_all(Health::Stalled);
+        sim.run_until(1_600);
+        sim.world.set_health_of(&[0, 2], Health::Up);
+        sim.run_until(7_000);
+        let answer = answer.try_recv().unwrap();
+        assert!(answer.is_ok(), "{kind:?}: {answer:?}");
     }
 }
 
@@ -92,8 +110,9 @@ fn p4_after_an_unanswered_attempt_a_request_does_not_give_way_to_a_single_key() 
 #[test]
 fn a_request_that_has_left_no_key_gives_way_to_a_single_key() {
     for kind in waiting_kinds() {
-        let answer = ask_beside_a_single_key(kind, Health::Down, 10);
-        assert!(answer.is_err(), "{kind:?}");
+        let answer = ask_beside_a_single_key(kind, |sim| sim.world.kill(1));
+        let is_busy = answer.as_ref().is_err_and(LockError::is_busy);
+        assert!(is_busy, "{kind:?}: {answer:?}");
     }
 }
 
