@@ -4,6 +4,7 @@ use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::*;
+use crate::support::wait::eventually;
 
 /// P3 orders only requests that are over 100 ms apart.
 const BETWEEN_ARRIVALS: Duration = Duration::from_millis(150);
@@ -35,6 +36,14 @@ async fn a_current_waiter_joins_a_released_queue() {
             waiter.0.tell(&"lock").await;
             fleet.wait_until_queued(RESOURCE, ahead + 1).await;
         }
+        let mut count = redis::cmd("ZCARD");
+        count.arg(redquorum::core::helper_key(RESOURCE.as_bytes(), "queue"));
+        eventually("both versions queue on the same master", async || {
+            let urls = fleet.urls();
+            let counts = urls.iter().map(|url| inspect::ask::<usize>(url, &count));
+            join_all(counts).await.contains(&2)
+        })
+        .await;
         assert_eq!(
             redlock.find(RESOURCE).await.unwrap()[0].waiters,
             2,
@@ -50,10 +59,12 @@ async fn a_current_waiter_joins_a_released_queue() {
     }
 }
 
+/// There is one master, because a released waiter whose join takes over 50 ms also queues on the next
+/// master, where it is first. P3 promises no order then.
 #[tokio::test]
 async fn p3_fair_requests_and_a_released_waiter_are_served_in_order() {
     for release in since(FIRST_WITH_READ_LOCKS_AND_QUEUES) {
-        let fleet = Fleet::start(3).await;
+        let fleet = Fleet::start(1).await;
         let holder = current(&fleet).await;
         let guard = holder.lock(RESOURCE).auto_extend().await.unwrap();
         let redlock = current(&fleet).await;
