@@ -119,10 +119,12 @@ impl<K: Kind> Request<K> {
     /// as a holder. If the masters forbid scripts, `PTTL` or `TIME`, it can't read them, and such a
     /// key can make the lock seem busy. So can the key of a client that has crashed or given up.
     ///
-    /// After a fault, the answer "busy" also needs a holder that shows on a quorum. If the holder's own
-    /// quorum includes a stalled master, the request waits until the holder has repaired or released
-    /// the lock. Without a fault, a quorum of refusals is enough. So if several requests tie, and each
-    /// misses the reply of the master that granted it, all of them can be told "busy".
+    /// A request that has met a timeout, a broken connection or an outage answers "busy" only if it
+    /// sees the holder's key on a quorum. If the masters that answer are too few to show that, it keeps
+    /// trying, and may get the lock after the holder has finished.
+    ///
+    /// Any other request answers "busy" as soon as a quorum has refused it. So in a tie of three or
+    /// more requests, all can be told "busy" if several lose touch with the masters that granted them.
     ///
     /// A client that asks after the holder has finished gets the lock too. That is likely for short
     /// work after an outage, because clients then retry at different moments. If the work must not

@@ -124,6 +124,7 @@ pub enum Fault {
     },
     /// A [`fail_if_busy`](crate::Request::fail_if_busy) request has found the key of a failed
     /// attempt: its own, or a rival's in a tie. The key stays until it is released or expires.
+    /// It can also be the key of a holder whose other masters are slow, down or just restarted.
     #[error(
         "the key of a failed attempt is still there (try again once it is released or has expired)"
     )]

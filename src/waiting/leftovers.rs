@@ -6,9 +6,9 @@
 //! requester then gave up, nobody would do the work.
 //!
 //! So after a fault, a request believes a refusal only if reads before and after that refusal show
-//! none of its own tokens. Those reads can miss a silent master, so such a request also never gives
-//! way to a token that no quorum shows. A request without a fault may give way to a rival's leftover,
-//! because that rival goes on.
+//! none of its own tokens. Those reads can miss a silent master, so such a request gives way to
+//! rivals' tokens only if one of its keys has a holder on a quorum. A request without a fault may give
+//! way to a rival's leftover, because that rival goes on.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
