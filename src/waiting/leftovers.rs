@@ -42,7 +42,7 @@ pub(super) struct SentTokens {
 
 impl SentTokens {
     /// Begins the next try, after this verdict on the last one.
-    pub(super) fn begin_try(&mut self, verdict: Verdict) {
+    fn begin_try(&mut self, verdict: Verdict) {
         self.sent_in_try = 0;
         if verdict == Verdict::Away {
             self.doubt = Doubt::Unchecked;
@@ -50,12 +50,12 @@ impl SentTokens {
         }
     }
 
-    pub(super) fn record_fault(&mut self) {
+    fn record_fault(&mut self) {
         self.has_had_fault = true;
         self.record_doubt();
     }
 
-    pub(super) fn record_sent(&mut self, claim: &Claim) {
+    fn record_sent(&mut self, claim: &Claim) {
         if self.token_hashes.len() == REMEMBERED_TOKENS {
             self.token_hashes.pop_front();
         }
@@ -66,9 +66,39 @@ impl SentTokens {
 
     /// A fault that lasts, such as one dead master, does not undo a check. The request would
     /// otherwise never believe a refusal.
-    pub(super) fn record_doubt(&mut self) {
+    fn record_doubt(&mut self) {
         if self.doubt == Doubt::None {
             self.doubt = Doubt::Unchecked;
+        }
+    }
+}
+
+impl WaitProgress {
+    /// Records an attempt that has just been sent.
+    pub(crate) fn record_sent(&self, claim: &Claim) {
+        if self.limits.fails_if_busy() {
+            self.with_sent_tokens(|sent| sent.record_sent(claim));
+        }
+    }
+
+    /// Records that a `fail_if_busy` request must not simply believe its next refusal.
+    pub(super) fn record_doubt(&self) {
+        if self.limits.fails_if_busy() {
+            self.with_sent_tokens(SentTokens::record_doubt);
+        }
+    }
+
+    /// Records that a master may have a key of a `fail_if_busy` request, but has not said so.
+    pub(super) fn record_fault(&self) {
+        if self.limits.fails_if_busy() {
+            self.with_sent_tokens(SentTokens::record_fault);
+        }
+    }
+
+    /// Records that the request starts again, after this verdict.
+    pub(super) fn record_restart(&self, verdict: Verdict) {
+        if self.limits.fails_if_busy() {
+            self.with_sent_tokens(|sent| sent.begin_try(verdict));
         }
     }
 }

@@ -13,14 +13,13 @@ use tokio::time::{Instant, sleep};
 use super::leftovers::SentTokens;
 use super::limits::{Patience, WaitLimits};
 use super::outage::OutageLimit;
-use super::verdict::{Verdict, report_as_away};
+use super::verdict::report_as_away;
 use crate::coordinator::events::Event;
 use crate::coordinator::lock_status::LockStatus;
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::Ttl;
 use crate::error::{LockError, as_text};
 use crate::master::Fault;
-use crate::round::claim::Claim;
 use crate::runtime::crowd::Active;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::log::{log, text};
@@ -104,34 +103,6 @@ impl WaitProgress {
                 ..RetryState::default()
             }),
             limits,
-        }
-    }
-
-    /// Records an attempt that has just been sent.
-    pub(crate) fn record_sent(&self, claim: &Claim) {
-        if self.limits.fails_if_busy() {
-            self.with_sent_tokens(|sent| sent.record_sent(claim));
-        }
-    }
-
-    /// Records that a `fail_if_busy` request must not simply believe its next refusal.
-    pub(super) fn record_doubt(&self) {
-        if self.limits.fails_if_busy() {
-            self.with_sent_tokens(SentTokens::record_doubt);
-        }
-    }
-
-    /// Records that a master may have a key of a `fail_if_busy` request, but has not said so.
-    pub(super) fn record_fault(&self) {
-        if self.limits.fails_if_busy() {
-            self.with_sent_tokens(SentTokens::record_fault);
-        }
-    }
-
-    /// Records that the request starts again, after this verdict.
-    pub(super) fn record_restart(&self, verdict: Verdict) {
-        if self.limits.fails_if_busy() {
-            self.with_sent_tokens(|sent| sent.begin_try(verdict));
         }
     }
 
