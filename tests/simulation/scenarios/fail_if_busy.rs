@@ -90,19 +90,22 @@ fn p4_after_an_unanswered_attempt_a_request_does_not_give_way_to_a_single_key() 
 /// Each rival may be in the same position, with its key on a master that it can't reach.
 #[test]
 fn p4_after_an_outage_refusals_by_different_keys_show_no_holder() {
-    for kind in waiting_kinds() {
-        let mut sim = Simulation::of(3);
+    let layouts: [(usize, &[usize]); 2] = [(3, &[0, 2]), (5, &[0, 2, 4])];
+    for (kind, (masters, answering)) in
+        waiting_kinds().flat_map(|kind| layouts.map(|layout| (kind, layout)))
+    {
+        let mut sim = Simulation::of(masters);
         let mut answer = ask_after_100_ms(&mut sim, kind);
-        for master in [0, 2] {
+        for &master in answering {
             let key = kind.key("a");
             sim.world.masters[master].run(&format!("SET {key} rival{master} PX 5000"));
         }
         sim.world.set_health_of_all(Health::Stalled);
         sim.run_until(1_600);
-        sim.world.set_health_of(&[0, 2], Health::Up);
+        sim.world.set_health_of(answering, Health::Up);
         sim.run_until(7_000);
         let answer = answer.try_recv().unwrap();
-        assert!(answer.is_ok(), "{kind:?}: {answer:?}");
+        assert!(answer.is_ok(), "{kind:?} on {masters}: {answer:?}");
     }
 }
 
