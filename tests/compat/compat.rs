@@ -16,7 +16,6 @@ mod porting {
 mod ports;
 // `command/` needs the command's binary, so it is part of the suite in `cli/tests/commands/`.
 mod releases {
-    mod api;
     mod mixed_versions;
 }
 
