@@ -38,12 +38,12 @@ impl Held<'_> {
         let lease = guard.lease();
         // A failed release does not change the program's exit status. At worst the key stays until
         // it expires.
-        match (guard.release().await, ending) {
-            (Err(error @ ReleaseError::NotHeld { .. }), ProgramEnd::Exited(_)) => {
+        match guard.release().await {
+            Err(error @ ReleaseError::NotHeld { .. }) if ending.has_exited() => {
                 output.notice(error)
             }
-            (Err(error), _) => tracing::debug!(%error, "release"),
-            (Ok(_), _) => {}
+            Err(error) => tracing::debug!(%error, "release"),
+            Ok(_) => {}
         }
         let name = min_hold.filter(|_| ending == ProgramEnd::NotStarted)?;
         let error = remove_min_hold(redlock, name, lease.token()).await.err()?;

@@ -16,6 +16,10 @@ Supervision:
   Allow the command ten processes, plus one for each configured Redis server. `ulimit -u` and a
   container's pids limit must cover these and the job's processes.
 
+  Background processes keep the lock, and --time-limit, a lost lock and a signal that cancels the
+  job end them. After such a signal, the command exits with 128 + the signal's number. They can't
+  read from the terminal once the program has exited.
+
   If the command is process 1 of a container, it reaps orphaned processes, as an init process does.
 
   If stderr is blocked or full, the command drops its own messages and goes on supervising. It
@@ -29,8 +33,9 @@ const RUN: &str = r#"JSON:
   With --json, an error is {"error": …} on stderr. Lines of {"notice": …} may come before it. Most
   notices need --verbose. Without it, `run` prints only what it is waiting for if the wait has no
   limit, that too few masters have recorded a job's success, and how many messages it has dropped.
-  If it gets the lock, it also warns of the risks key-prefix and odd-prefix, and says why it ends
-  the processes of a program that has exited with 0.
+  If it gets the lock, it also warns of the risks key-prefix and odd-prefix, names the
+  background processes that keep the lock, and says why it ends the processes of a program that has
+  exited with 0, or does not count its run.
 
   An error can also have the field `reason`. It tells a script what happened, even if -E or
   --done-exit-code has replaced the exit status:
@@ -102,7 +107,7 @@ JSON fields:
                      (on how many masters its connections were found)
   `clients_faults`   the masters whose clients could not be listed
   `unknown_connections`
-                     how many connections belong to other programs, or to releases up to 0.1.5";
+                     how many connections belong to other programs";
 
 pub const WHO: &str = "\
 JSON fields:

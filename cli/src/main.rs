@@ -17,6 +17,7 @@ mod once;
 mod output;
 mod quote;
 mod resources;
+mod restart;
 mod risk;
 mod run;
 mod settings;
@@ -75,8 +76,8 @@ enum Command {
     ///   redquorum run report -n -- echo hello              # skip the job if the lock is held
     ///   redquorum run report --once-per 1d -- echo hello   # run on one host, once a day
     ///
-    /// The lock is extended until the program exits. If the lock is lost or can't be extended, the
-    /// program and its descendants get SIGTERM, then SIGKILL.
+    /// The lock is extended until the program and its background processes have ended. If the lock
+    /// is lost or can't be extended, the program and its descendants get SIGTERM, then SIGKILL.
     ///
     /// Only the program is locked: in `redquorum run job -- a && b`, your shell runs b after the
     /// release. Write `redquorum run job -- sh -c 'a && b'`, and the same for pipes and
@@ -143,7 +144,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::try_parse().unwrap_or_else(|error| usage::explain(error).exit());
+    let arguments = Arguments::try_parse_from(restart::arguments());
+    let arguments = arguments.unwrap_or_else(|error| usage::explain(error).exit());
     arguments.output.start_log();
     let status = arguments.execute().unwrap_or_else(|exit| {
         if !matches!(&arguments.command, Command::Run(run) if run.is_hidden_by_quiet(&exit)) {
@@ -163,6 +165,9 @@ impl Arguments {
     fn execute(&self) -> Result<u8, Exit> {
         let output = self.output;
         let settings = &self.settings;
+        if !matches!(self.command, Command::Under(_) | Command::Watchdog { .. }) {
+            restart::if_needed()?;
+        }
         match &self.command {
             Command::Run(run) => {
                 output.start_queue().map_err(Shortage)?;

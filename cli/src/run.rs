@@ -12,7 +12,9 @@ use redquorum::{
 use crate::events::{self, Warning};
 use crate::exit::{Exit, TAKEN};
 use crate::held::Held;
-use crate::job::{self, FENCING_TOKEN, FinishedJob, Job, Limits, PERMIT, ProgramEnd, SignalTarget};
+use crate::job::{
+    self, FENCING_TOKEN, FinishedJob, Job, Limits, PERMIT, ProgramEnd, Release, SignalTarget,
+};
 use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
@@ -81,10 +83,9 @@ pub struct Run {
     /// Forward signals such as SIGTERM to the program alone, so that it can stop its own workers.
     ///
     /// Use it for a daemon such as Celery, whose workers lose their tasks if they get the signal
-    /// too. The lock is extended for as long as the program takes to stop. Any processes that it
-    /// leaves get SIGTERM, and SIGKILL 10s later. They stay, with a warning, only if it exits with 0
-    /// and the command has seen no signal. One that the program ignores doesn't count, except
-    /// SIGTERM and SIGINT. A lost lock and --time-limit still end the whole job.
+    /// too. The lock is extended for as long as the program takes to stop. If it fails, or exits
+    /// after a signal, the processes that it leaves get a second to end, then SIGTERM, and SIGKILL
+    /// 10s later. A lost lock and --time-limit still end the whole job.
     ///
     /// A wrapper script must start the daemon with `exec`, or the script gets the signals instead.
     /// If the job has the terminal, Ctrl-C still reaches its whole process group. Under systemd,
@@ -100,9 +101,12 @@ pub struct Run {
     #[arg(long = "exclusive", short = 'x', short_alias = 'e', hide = true)]
     #[arg(conflicts_with_all = ["shared", "permits"])]
     _exclusive: bool,
-    /// An option of flock(1) that is always on: no process inherits the lock.
-    #[arg(long = "close", short = 'o', hide = true)]
-    _close: bool,
+    /// Release the lock when the program exits, and let its background processes go on without it.
+    ///
+    /// By default they keep the lock, as under flock(1). Only a daemon that starts a session of its
+    /// own, as with setsid, does not.
+    #[arg(long, short = 'o')]
+    close: bool,
     /// Allow up to N concurrent holders (a semaphore).
     #[arg(long, value_name = "N")]
     permits: Option<usize>,
@@ -240,7 +244,7 @@ impl Run {
         }
         // Masters that connected only after the quorum had answered may have added warnings.
         self.print_warnings(is_held, leaves_key, &accepted, output);
-        finished.map(FinishedJob::exit)
+        finished.map(|job| job.exit(self.once.until_success))
     }
 
     /// A script that locks `$0` takes a different lock for each path by which it is started.
@@ -429,9 +433,22 @@ impl Run {
         } else {
             SignalTarget::Group
         };
+        let release = if self.close {
+            Release::WithProgram
+        } else {
+            Release::AfterBackground
+        };
         // Warnings come before the job's own output.
         stderr::catch_up();
-        let job = Job::spawn(&self.program, &variables, lease, ttl, target, output);
+        let job = Job::spawn(
+            &self.program,
+            &variables,
+            lease,
+            ttl,
+            target,
+            release,
+            output,
+        );
         let job = job.map_err(|error| Exit::program(&self.program[0], error))?;
         job.supervise(lease, ttl, limits, signals).await
     }

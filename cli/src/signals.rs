@@ -2,11 +2,16 @@
 //! inherited `SIG_IGN`, and the job would then lose the protection of `nohup`.
 
 use std::io;
+use std::time::Duration;
 
 use nix::sys::signal::{SigSet, Signal, kill, raise};
 use nix::unistd::{Pid, getpid};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::time::timeout;
+
+/// How long [`Signals::take_unread`] waits for the listening thread.
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The signals that `run` handles in place of their default action.
 pub fn handled() -> SigSet {
@@ -20,7 +25,7 @@ pub struct Signals(UnboundedReceiver<Signal>);
 
 impl Signals {
     /// Must be called inside the tokio runtime and before any other thread starts, so that all
-    /// threads inherit the signal mask.
+    /// threads inherit the signal mask. [`crate::restart`] deals with those that start before `main`.
     pub fn listen() -> io::Result<Self> {
         handled().thread_block()?;
         // macOS discards a signal that is ignored by default, even a blocked one, unless it has a
@@ -47,14 +52,19 @@ impl Signals {
         let mut unread = Vec::from_iter(std::iter::from_fn(|| self.0.try_recv().ok()));
         // `sigwait` returns the lowest number first, so SIGWINCH marks the end. It takes two rounds,
         // because the thread may be just passing on an older SIGWINCH.
-        for _ in 0..2 {
-            kill(getpid(), Signal::SIGWINCH).expect("a process may signal itself");
-            loop {
-                match self.next().await {
-                    Signal::SIGWINCH => break,
-                    signal => unread.push(signal),
+        let read = async {
+            for _ in 0..2 {
+                kill(getpid(), Signal::SIGWINCH).expect("a process may signal itself");
+                loop {
+                    match self.next().await {
+                        Signal::SIGWINCH => break,
+                        signal => unread.push(signal),
+                    }
                 }
             }
+        };
+        if timeout(UNREAD_TIMEOUT, read).await.is_err() {
+            tracing::debug!("a preloaded library's thread may have unblocked and taken SIGWINCH");
         }
         unread.retain(|signal| *signal != Signal::SIGWINCH);
         unread

@@ -24,6 +24,16 @@ pub fn name_server() -> Library {
     Library::compile("name_server.c", "-ldl")
 }
 
+/// Starts idle threads before `main`.
+pub fn threads(count: usize) -> Library {
+    Library::compile("threads.c", &format!("-pthread -DCOUNT={count}"))
+}
+
+/// Starts a thread before `main`, which accepts signals that its process has blocked.
+pub fn thread_that_unblocks_signals() -> Library {
+    Library::compile("threads.c", "-pthread -DCOUNT=1 -DUNBLOCK")
+}
+
 impl Library {
     /// The variables that load it. `LD_PRELOAD` can't hold a path with a space, so the directory
     /// goes on the search path.
@@ -39,14 +49,14 @@ impl Library {
         ]
     }
 
-    fn compile(source: &str, option: &str) -> Self {
+    fn compile(source: &str, options: &str) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let library = directory.path().join(FILE);
         let compiled = Command::new("cc")
             .args(["-shared", "-fPIC", "-o"])
             .arg(&library)
             .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join(source))
-            .arg(option)
+            .args(options.split(' '))
             .output()
             .expect("cc starts (scripts/need cc installs it)");
         assert!(compiled.status.success(), "{compiled:?}");

@@ -17,16 +17,14 @@ use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
 
 use super::terminal::Terminal;
 use crate::exit::Exit;
-use crate::signals;
+use crate::{restart, signals};
 
 /// A command that runs this executable in a new process group, as `redquorum SUBCOMMAND OUR_PID`.
 pub fn hidden_subcommand(subcommand: &str) -> Command {
     // The link works even if an upgrade has replaced the file.
-    let path = Some(PathBuf::from("/proc/self/exe"))
-        .filter(|link| link.exists())
-        .or_else(|| std::env::current_exe().ok())
-        .or_else(|| std::env::args_os().next().map(PathBuf::from));
-    let mut command = Command::new(path.unwrap_or_default());
+    let link = Some(PathBuf::from("/proc/self/exe")).filter(|link| link.exists());
+    let mut command = Command::new(link.unwrap_or_else(restart::executable));
+    restart::remove_variables(&mut command);
     command
         .arg0("redquorum")
         .args([subcommand, &getpid().to_string()])

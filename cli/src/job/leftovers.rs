@@ -1,13 +1,28 @@
-//! Decides whether the processes that a program leaves may go on without the lock.
+//! Decides whether the processes that a program leaves may go on, or must be ended.
 
 use nix::sys::signal::Signal::{self, *};
 
 use super::SignalTarget;
 
-pub const WORKERS_WARNING: &str = "warning: the program has exited with 0 and left processes, \
-    which go on without the lock; make it stay in the foreground until its workers have ended";
+pub const WORKERS_WARNING: &str = "warning: the program has exited with 0 and left a daemon, \
+    which goes on without the lock; make it stay in the foreground";
 
-/// The most urgent signal that has counted for a job while its program was running.
+/// How many background processes the notice names.
+const NAMED_PROCESSES: usize = 5;
+
+/// Says which processes keep the lock, and how to avoid that.
+pub fn background_notice(processes: &[String]) -> String {
+    let mut names = processes[..processes.len().min(NAMED_PROCESSES)].join(", ");
+    if processes.len() > NAMED_PROCESSES {
+        names += &format!(" and {} more", processes.len() - NAMED_PROCESSES);
+    }
+    format!(
+        "the program has exited, and the lock is kept until its background processes end: {names}; \
+         to release it when the program exits, use -o"
+    )
+}
+
+/// The most urgent signal that has counted for a job.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Disturbance {
     None,
@@ -32,6 +47,14 @@ impl Disturbance {
         }
     }
 
+    /// The signal that has asked the job to end, if any.
+    pub fn cancellation(self) -> Option<Signal> {
+        match self {
+            Self::Cancelled(signal) => Some(signal),
+            Self::None | Self::Signalled(_) => None,
+        }
+    }
+
     /// Says why processes are ended although the program has exited with 0.
     pub fn explanation(self) -> Option<String> {
         let (Self::Signalled(signal) | Self::Cancelled(signal)) = self else {
@@ -50,7 +73,7 @@ pub struct IgnoredBy {
     pub program: bool,
 }
 
-/// Only a program that ends of its own accord may leave processes, as it does to start a daemon.
+/// Only a program that ends of its own accord may leave background processes or a daemon.
 /// `code` is its exit code, or `None` if it has not exited by itself.
 pub fn may_stay(code: Option<i32>, disturbance: Disturbance, target: SignalTarget) -> bool {
     let Some(code) = code.filter(|code| !reports_signal(*code)) else {

@@ -1,29 +1,30 @@
 //! Supervises a *job*, which is a program and its descendants, while a lock is held. [`launch`]
 //! starts the program, [`tree`] finds the job's processes, and the [`watchdog`] kills them if this
-//! process, the *supervisor*, can't. [`leftovers`] decides which of them may outlive the program.
-//!
-//! The job has its own process group, so it can be signalled as a whole, and a signal to the
-//! supervisor's group reaches the job only once. The supervisor must therefore do job control, as a
-//! shell does. An interactive job gets the [`terminal`] at once. Any other job gets the terminal on
-//! first use, so that in `redquorum run … | less` the pager keeps the terminal.
+//! process, the *supervisor*, can't. [`control`] forwards signals and passes the [`terminal`] on.
+//! [`phase`] decides when the job is over, and [`leftovers`] whether its processes may outlive the
+//! program.
 
 mod check;
+mod control;
 pub mod launch;
 mod leftovers;
+mod outcome;
+mod phase;
 mod placeholder;
+mod process;
 mod terminal;
 mod tree;
 pub mod watchdog;
 mod witness;
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
 use humantime::format_duration;
+use nix::sys::signal::SigSet;
 use nix::sys::signal::Signal::{self, *};
-use nix::sys::signal::{SigSet, kill, killpg};
 use nix::unistd::{Pid, getpgid, getpgrp, getpid};
 use redquorum::{LeaseHandle, LossReason};
 use rustix::process::{WaitOptions, WaitStatus, wait};
@@ -31,7 +32,10 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep};
 
 pub use self::check::can_start;
+use self::control::is_interactive;
 use self::launch::ExecFailurePipe;
+pub use self::outcome::{FinishedJob, ProgramEnd};
+use self::phase::Phase;
 use self::placeholder::Placeholder;
 use self::terminal::Terminal;
 use self::tree::ProcessTree;
@@ -39,17 +43,10 @@ use self::watchdog::Watchdog;
 use self::witness::Witness;
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::signals::{
-    Signals, deliver_pending, is_ignored, is_pending, make_pending, take_default_action,
-};
-use crate::stderr;
+use crate::signals::Signals;
 
 /// The time between SIGTERM and SIGKILL once the lock is lost, and another host may hold it.
 const KILL_DELAY_AFTER_LOSS: Duration = Duration::from_secs(1);
-
-/// The time between SIGTERM and SIGKILL while the lock is still held. It applies if the job exceeds
-/// its time limit, or if a cancelled or crashed program leaves descendants behind.
-const KILL_DELAY_WHILE_HELD: Duration = Duration::from_secs(10);
 
 /// The job is killed this long before the lease ends, or an eighth of the TTL if that is less.
 const KILL_BEFORE_EXPIRY: Duration = Duration::from_millis(200);
@@ -64,8 +61,12 @@ pub const PERMIT: &str = "REDQUORUM_PERMIT";
 
 pub struct Job {
     program: Pid,
+    /// The process group in which the program was started.
+    first_group: Pid,
+    /// The program's process group, as last seen.
     group: Pid,
     signal_target: SignalTarget,
+    release: Release,
     exec_failure: ExecFailurePipe,
     tree: ProcessTree,
     watchdog: Watchdog,
@@ -83,7 +84,13 @@ pub struct Job {
     pending_stop: Option<Signal>,
     /// The terminating signal that was forwarded to the job. SIGTERM takes precedence over SIGINT.
     cancelled_by: Option<Signal>,
-    /// The program was still running at the time limit.
+    /// The job's process group has got a forwarded SIGTERM, and needs no second one.
+    group_got_sigterm: bool,
+    /// The signal that has asked the job to end when only background processes were left.
+    background_cancelled_by: Option<Signal>,
+    /// The job had the terminal when the supervisor took it back.
+    had_terminal: bool,
+    /// The job was still working at the time limit.
     is_overdue: bool,
 }
 
@@ -96,6 +103,15 @@ pub enum SignalTarget {
     Program,
 }
 
+/// When the lock is released after a normal exit of the program.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Release {
+    /// When the job's background processes have ended too.
+    AfterBackground,
+    /// At once.
+    WithProgram,
+}
+
 /// Limits on how long a job may run. [`Duration::MAX`] means no limit.
 #[derive(Clone, Copy)]
 pub struct Limits {
@@ -105,50 +121,6 @@ pub struct Limits {
     pub max_hold: Duration,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-pub enum ProgramEnd {
-    NotStarted,
-    Exited(u8),
-    /// The supervisor ended the program, at the time limit or because the lock could not be kept.
-    Terminated,
-}
-
-impl ProgramEnd {
-    pub fn of(result: &Result<FinishedJob, Exit>) -> Self {
-        match result {
-            Ok(finished) if finished.has_started => Self::Exited(finished.status),
-            Ok(_) | Err(Exit::Program { .. } | Exit::Shortage(_)) => Self::NotStarted,
-            Err(_) => Self::Terminated,
-        }
-    }
-}
-
-/// The result of a job that kept its lock until the end.
-pub struct FinishedJob {
-    status: u8,
-    /// False if the program could not be executed; `status` then says why.
-    has_started: bool,
-    /// Whether Ctrl-C ended the program.
-    interrupted: bool,
-    /// The job had the terminal to itself, so the calling script has not seen the Ctrl-C.
-    caller_missed_interrupt: bool,
-}
-
-impl FinishedJob {
-    /// Returns the exit status. After Ctrl-C, the supervisor kills itself with SIGINT instead,
-    /// because a shell leaves a loop only if the command has died of that signal.
-    pub fn exit(self) -> u8 {
-        if self.interrupted {
-            stderr::finish();
-            if self.caller_missed_interrupt {
-                signal_own_group(SIGINT);
-            }
-            take_default_action(SIGINT);
-        }
-        self.status
-    }
-}
-
 impl Job {
     pub fn spawn(
         program: &[OsString],
@@ -156,6 +128,7 @@ impl Job {
         lease: &LeaseHandle,
         ttl: Duration,
         signal_target: SignalTarget,
+        release: Release,
         output: Output,
     ) -> io::Result<Self> {
         #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -185,8 +158,10 @@ impl Job {
         watchdog.watch_program(program);
         Ok(Self {
             program,
+            first_group: group,
             group,
             signal_target,
+            release,
             exec_failure,
             tree: ProcessTree::new(getpid(), watchdog.pid(), program, group),
             watchdog,
@@ -199,6 +174,9 @@ impl Job {
             stop_requested: false,
             pending_stop: None,
             cancelled_by: None,
+            group_got_sigterm: false,
+            background_cancelled_by: None,
+            had_terminal: false,
             is_overdue: false,
         })
     }
@@ -225,22 +203,25 @@ impl Job {
                 Err(Exit::Lost { reason, survivors })
             }
         };
-        let had_terminal = self.terminal.transfer(self.group, getpgrp());
+        self.take_terminal();
         self.watchdog.dismiss();
         let status = ended?;
-        let signal = status.terminating_signal();
+        // A signal that ends the background processes has ended the job, whatever the program said.
+        let signal = self.background_cancelled_by.map(|signal| signal as i32);
+        let signal = signal.or(status.terminating_signal());
+        let status = signal.map(|number| 128 + number).or(status.exit_status());
+        let has_seen_signal = self.cancelled_by.or(self.background_cancelled_by).is_some();
         Ok(FinishedJob {
-            status: status
-                .exit_status()
-                .or(signal.map(|number| 128 + number))
-                .unwrap_or(1) as u8,
+            status: status.unwrap_or(1) as u8,
             has_started: !self.exec_failure.has_failed(),
+            cancelled_by: self.witness.finish().cancellation(),
             interrupted: signal == Some(SIGINT as i32) && self.terminal.belongs_to(getpgrp()),
-            caller_missed_interrupt: had_terminal && self.cancelled_by.is_none(),
+            caller_missed_interrupt: self.had_terminal && !has_seen_signal,
         })
     }
 
-    /// Waits for the program's status. Fails if the lock is lost or about to expire.
+    /// Waits until the job is over, and returns the program's status. Fails if the lock is lost or
+    /// about to expire.
     async fn wait(
         &mut self,
         lease: &LeaseHandle,
@@ -248,14 +229,12 @@ impl Job {
         limits: Limits,
         signals: &mut Signals,
     ) -> Result<WaitStatus, String> {
-        let mut cleanup_ends = None;
-        let mut is_cleaned_up = false;
+        let mut phase = Phase::Program;
         let began = Instant::now();
         let margin = ttl / 4;
         loop {
             self.reap();
             let left = lease.remaining();
-            // Checked after `reap`: a job that the watchdog has killed must not count as finished.
             match lease.loss() {
                 None if left > margin => {}
                 None | Some(LossReason::MaxHold) if began.elapsed() >= limits.max_hold => {
@@ -267,20 +246,31 @@ impl Job {
                 None | Some(LossReason::Expired) => return Err(why_not_extended(lease)),
                 Some(reason) => return Err(reason.to_string()),
             }
-            self.watchdog.kill_after(time_allowed(lease, ttl));
-            let until_limit = limits.time.saturating_sub(began.elapsed());
-            self.is_overdue |= self.status.is_none() && until_limit.is_zero();
-            let mut pause = (ttl / 10).min(Duration::from_secs(1));
-            if self.status.is_none() && !self.is_overdue {
-                self.handle_stopped_program(lease, ttl).await;
-                pause = pause.min(until_limit).min(self.witness.interval());
-            } else if !is_cleaned_up {
-                is_cleaned_up = self.clean_up(&mut cleanup_ends, signals).await;
-                pause = POLL_INTERVAL;
+            // After a pause of this process, the library may extend the lease at the last moment. A
+            // job that the watchdog has killed by then must not count as finished.
+            if self.watchdog.may_have_fired() {
+                return Err("this process was paused until the end of its lease".to_owned());
             }
             // A program that can't be killed keeps the lock until it exits.
-            if let Some(status) = self.status.filter(|_| is_cleaned_up) {
+            if let (Phase::Over, Some(status)) = (phase, self.status) {
                 return Ok(status);
+            }
+            self.watchdog.kill_after(time_allowed(lease, ttl));
+            let until_limit = limits.time.saturating_sub(began.elapsed());
+            let next = self.advance(phase, until_limit.is_zero(), signals).await;
+            if next != phase {
+                phase = next;
+                continue;
+            }
+            let mut pause = (ttl / 10).min(Duration::from_secs(1));
+            pause = pause.min(phase.poll_interval());
+            match phase {
+                Phase::Program => {
+                    self.handle_stopped_program(lease, ttl).await;
+                    pause = pause.min(until_limit).min(self.witness.interval());
+                }
+                Phase::Background { .. } if self.stop_requested => self.suspend(lease, ttl).await,
+                _ => {}
             }
             tokio::select! {
                 _ = self.child_changed.recv() => {}
@@ -289,54 +279,6 @@ impl Job {
                 () = sleep(pause) => {}
             }
         }
-    }
-
-    /// Ends an overdue job, or the program's [`leftovers`] unless they may stay. Call it until it
-    /// returns `true`.
-    async fn clean_up(&mut self, deadline: &mut Option<Instant>, signals: &mut Signals) -> bool {
-        if deadline.is_none() && !self.is_overdue {
-            // If a whole service is signalled, the program can exit before our signal is read.
-            for signal in signals.take_unread().await {
-                self.witness.record(signal);
-            }
-        }
-        let disturbance = self.witness.finish();
-        if self.tree.survivors().is_empty() {
-            return true;
-        }
-        let code = self.status.and_then(WaitStatus::exit_status);
-        if !self.is_overdue && leftovers::may_stay(code, disturbance, self.signal_target) {
-            if self.signal_target == SignalTarget::Program {
-                self.output.notice(leftovers::WORKERS_WARNING);
-            }
-            return true;
-        }
-        let group_got_sigterm =
-            self.cancelled_by == Some(SIGTERM) && self.signal_target == SignalTarget::Group;
-        let deadline = deadline.get_or_insert_with(|| {
-            if let Some(text) = disturbance.explanation().filter(|_| code == Some(0)) {
-                self.output.with_all_notices().notice(text);
-            }
-            if group_got_sigterm {
-                self.tree.signal_outside_group(SIGTERM);
-            } else {
-                self.tree.signal(SIGTERM);
-            }
-            self.tree.signal(SIGCONT);
-            Instant::now() + KILL_DELAY_WHILE_HELD
-        });
-        if Instant::now() < *deadline {
-            return false;
-        }
-        for pid in self
-            .wait_until_gone(KILL_DELAY_AFTER_LOSS, Some(SIGKILL))
-            .await
-        {
-            self.output.notice(format!(
-                "process {pid} of the job can't be killed and is still running"
-            ));
-        }
-        true
     }
 
     /// Notices which signals the program ignores, and if it has started a process group of its own,
@@ -355,7 +297,8 @@ impl Job {
         self.look_at_program();
         let options = WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED;
         while let Ok(Some((pid, status))) = wait(options) {
-            if pid.as_raw_nonzero().get() == self.program.as_raw() {
+            // After the program's exit, an orphan may get the same pid.
+            if self.status.is_none() && pid.as_raw_nonzero().get() == self.program.as_raw() {
                 self.stopped_by = status
                     .stopping_signal()
                     .and_then(|number| number.try_into().ok());
@@ -364,123 +307,6 @@ impl Job {
                 }
             }
         }
-    }
-
-    fn forward(&mut self, signal: Signal, lease: &LeaseHandle) {
-        self.look_at_program();
-        let counts = self.witness.record(signal);
-        let sent = match signal {
-            // Another command in the supervisor's pipeline needs the terminal back.
-            SIGTTIN | SIGTTOU if self.terminal.transfer(self.group, getpgrp()) => {
-                return signal_own_group(SIGCONT);
-            }
-            SIGTSTP | SIGTTIN | SIGTTOU if is_ignored(signal) => return,
-            SIGTSTP | SIGTTIN | SIGTTOU => {
-                self.stop_requested = true;
-                killpg(self.group, SIGTSTP)
-            }
-            // This SIGCONT is older than the supervisor's own stop signal, or it would have
-            // discarded that signal.
-            SIGCONT if self.pending_stop.is_some_and(is_pending) => return,
-            SIGCONT if self.stopped_by.is_some() && lease.is_valid() => return self.resume(),
-            SIGCONT => return,
-            SIGTERM | SIGINT => {
-                if counts && self.cancelled_by != Some(SIGTERM) {
-                    self.cancelled_by = Some(signal);
-                }
-                self.signal_the_target(signal)
-            }
-            SIGHUP | SIGQUIT if self.terminal.exists() => self.signal_the_target(signal),
-            SIGWINCH if self.terminal.exists() => killpg(self.group, signal),
-            // Signals such as SIGHUP and SIGUSR1 ask the program to reload or to reopen its log.
-            // Send them to the program alone, because they would kill its children.
-            _ if self.status.is_none() => kill(self.program, signal),
-            _ => return,
-        };
-        if sent == Err(nix::Error::EPERM) {
-            self.output.notice(format!(
-                "no permission to send {signal} to the job (pid {})",
-                self.program
-            ));
-        }
-    }
-
-    fn signal_the_target(&self, signal: Signal) -> nix::Result<()> {
-        match self.signal_target {
-            SignalTarget::Program if self.status.is_none() => kill(self.program, signal),
-            // Once the program has exited, only the processes that it has left can get the signal.
-            SignalTarget::Program | SignalTarget::Group => killpg(self.group, signal),
-        }
-    }
-
-    /// Does job control for a stopped program. If the program is waiting for the terminal, passes
-    /// the terminal on. Otherwise stops the supervisor too, so that the shell notices the stop.
-    async fn handle_stopped_program(&mut self, lease: &LeaseHandle, ttl: Duration) {
-        let Some(signal) = self.stopped_by else {
-            return;
-        };
-        let needs_terminal = matches!(signal, SIGTTIN | SIGTTOU);
-        if self.stop_requested {
-            self.stop_requested = false;
-            self.terminal.transfer(self.group, getpgrp());
-            if !needs_terminal {
-                let left = time_allowed(lease, ttl);
-                self.output.notice(format!("suspended: continue the job within {left:.1?}, or it loses the lock and is killed"));
-            }
-            // Raise SIGTSTP before waiting for the notice, so that a SIGCONT meanwhile cancels it.
-            let stop = self.pending_stop.take().unwrap_or_else(|| {
-                make_pending(SIGTSTP);
-                SIGTSTP
-            });
-            stderr::catch_up();
-            deliver_pending(stop);
-            // Without a parent shell, the signal does not stop the supervisor, and the job may stop
-            // again at once. Sleep to avoid a busy loop.
-            sleep(POLL_INTERVAL).await;
-            if lease.is_valid() {
-                self.resume();
-            }
-        } else if needs_terminal && self.terminal.transfer(getpgrp(), self.group) {
-            self.resume();
-        } else if self.pending_stop.is_none() {
-            if needs_terminal {
-                // With the same signal, an enclosing `run` knows that it must pass the terminal on.
-                // If the supervisor can't stop, the job waits until the terminal comes back.
-                if let Some(stop) = [signal, SIGTSTP]
-                    .into_iter()
-                    .find(|stop| !is_ignored(*stop))
-                {
-                    self.stop_own_group(stop);
-                }
-            } else if self.terminal.belongs_to(self.group) {
-                if !is_ignored(SIGTSTP) {
-                    self.stop_own_group(SIGTSTP);
-                } else if lease.is_valid() {
-                    // No shell would notice the stop, so the terminal would hang.
-                    self.resume();
-                }
-            }
-        }
-    }
-
-    fn stop_own_group(&mut self, signal: Signal) {
-        // Make our own signal pending first. If the shell continues the group before the supervisor
-        // has stopped, the shell's SIGCONT then cancels the stop.
-        make_pending(signal);
-        self.pending_stop = Some(signal);
-        // Signal the whole process group, so that a calling script stops too. The supervisor also
-        // receives this signal, and then sets `stop_requested`.
-        signal_own_group(signal);
-    }
-
-    fn resume(&mut self) {
-        if is_interactive() {
-            self.terminal.transfer(getpgrp(), self.group);
-        }
-        self.stopped_by = None;
-        self.pending_stop = None;
-        // `killpg` fails only if the job has exited.
-        let _ = killpg(self.group, SIGCONT);
     }
 
     /// Sends SIGTERM, and SIGKILL after `kill_delay`. Returns the processes that survive both.
@@ -518,14 +344,6 @@ fn time_allowed(lease: &LeaseHandle, ttl: Duration) -> Duration {
     lease
         .remaining()
         .saturating_sub(KILL_BEFORE_EXPIRY.min(ttl / 8))
-}
-
-fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stdout().is_terminal()
-}
-
-fn signal_own_group(signal: Signal) {
-    kill(Pid::from_raw(0), signal).expect("a process may signal itself");
 }
 
 fn why_not_extended(lease: &LeaseHandle) -> String {

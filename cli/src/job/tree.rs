@@ -1,5 +1,8 @@
 //! Finds and signals all processes of a job. These are the job's process group and, on Linux, the
 //! descendants that have left the group, as `timeout` and `setsid` do.
+//!
+//! A descendant that has started a session of its own, as with `setsid`, is a *daemon*, and so are
+//! its descendants. The others that outlive the program are *background processes*.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,11 +11,16 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid};
 
+use super::process::{self, Process};
+
 pub struct ProcessTree {
     /// The ids of the job's process groups: first the program's pid, then the group in which `run`
     /// started the program. The first group exists only if the program has made itself the leader
-    /// of a new group, as `timeout` and `setsid` do.
-    process_groups: [Pid; 2],
+    /// of a new group, as `timeout` and `setsid` do. `refresh` drops an id that is no longer in
+    /// use, because an unrelated process may get it.
+    process_groups: Vec<Pid>,
+    /// The sessions in which the program may have run: its own, and the supervisor's.
+    sessions: Vec<Pid>,
     /// The `run` process, which adopts the job's orphans. `None` without a usable `/proc`.
     supervisor: Option<Process>,
     /// The watchdog is a child of the supervisor, but does not belong to the job. `refresh` needs
@@ -22,6 +30,8 @@ pub struct ProcessTree {
     /// another parent, and can no longer be found among its descendants. The watchdog then needs
     /// this list to kill those that have left the groups.
     known: Vec<Process>,
+    /// A background process. While it runs, `has_background` need not look for others.
+    in_background: Option<Process>,
 }
 
 impl ProcessTree {
@@ -29,16 +39,21 @@ impl ProcessTree {
         // A /proc mounted for another pid namespace describes unrelated processes.
         let is_ours =
             fs::read_link("/proc/self").is_ok_and(|pid| pid.as_os_str() == &*getpid().to_string());
+        let supervisor = Process::read(supervisor).filter(|_| is_ours);
+        let session = supervisor.map(|supervisor| supervisor.session);
         Self {
-            process_groups: [program, group],
-            supervisor: Process::read(supervisor).filter(|_| is_ours),
+            process_groups: vec![program, group],
+            sessions: [program].into_iter().chain(session).collect(),
+            supervisor,
             watchdog,
             known: Vec::new(),
+            in_background: None,
         }
     }
 
     /// Looks for new descendants and forgets those that have exited.
     pub fn refresh(&mut self) {
+        self.forget_unused_groups();
         let mut to_visit: Vec<_> = self.known.drain(..).filter_map(Process::reread).collect();
         if let Some(supervisor) = self.supervisor.and_then(Process::reread) {
             // Skip children that are older than the watchdog. After `logger & exec redquorum run
@@ -62,7 +77,12 @@ impl ProcessTree {
     /// Sends the signal once to each process. Errors are ignored, because `survivors` shows them.
     pub fn signal(&mut self, signal: Signal) {
         self.signal_outside_group(signal);
-        for group in self.process_groups {
+        self.signal_groups(signal);
+    }
+
+    /// Sends the signal to the job's process groups, which needs no scan.
+    pub fn signal_groups(&self, signal: Signal) {
+        for &group in &self.process_groups {
             let _ = killpg(group, signal);
         }
     }
@@ -79,55 +99,78 @@ impl ProcessTree {
         }
     }
 
-    /// The processes that still exist. Without `/proc`, the program's pid stands for its group.
+    /// The processes that are still running.
     pub fn survivors(&mut self) -> Vec<Pid> {
-        self.refresh();
-        if self.known.is_empty()
-            && self
-                .process_groups
-                .iter()
-                .any(|group| killpg(*group, None) != Err(Errno::ESRCH))
-        {
-            return vec![self.process_groups[0]];
+        self.running(|_, _| true)
+    }
+
+    /// Whether any background process is running. Call it after the program's exit.
+    pub fn has_background(&mut self) -> bool {
+        self.forget_unused_groups();
+        let last = self.in_background.and_then(Process::reread);
+        if last.is_some_and(|process| !process.is_zombie && self.is_background(&process)) {
+            return true;
         }
-        self.known.iter().map(|process| process.pid).collect()
+        let pids = self.running(Self::is_background);
+        let mut known = self.known.iter().copied();
+        self.in_background = known.find(|process| pids.contains(&process.pid));
+        !pids.is_empty()
+    }
+
+    pub fn describe_background(&mut self) -> Vec<String> {
+        let mut pids = self.running(Self::is_background);
+        pids.sort();
+        pids.into_iter().map(process::describe).collect()
+    }
+
+    fn is_background(&self, process: &Process) -> bool {
+        self.sessions.contains(&process.session)
+    }
+
+    /// The running processes among those that `counts` accepts. If `/proc` does not show a group's
+    /// members, the group's id stands for them.
+    fn running(&mut self, counts: impl Fn(&Self, &Process) -> bool) -> Vec<Pid> {
+        let mut found = self.scan(&counts);
+        if found.is_empty() {
+            return self.existing_groups().collect();
+        }
+        if found.iter().all(|process| process.is_zombie) {
+            // A process that forks and exits during a scan hides its child from that scan. So the
+            // zombies count as ended only if a second scan finds nothing new.
+            let zombies = std::mem::replace(&mut found, self.scan(&counts));
+            found.retain(|process| !zombies.contains(process));
+        } else {
+            found.retain(|process| !process.is_zombie);
+        }
+        found.iter().map(|process| process.pid).collect()
+    }
+
+    /// The processes that `counts` accepts, including zombies.
+    fn scan(&mut self, counts: impl Fn(&Self, &Process) -> bool) -> Vec<Process> {
+        self.refresh();
+        let mut found = self.known.clone();
+        found.retain(|process| counts(self, process));
+        // Some kernels list no children, or don't let the supervisor adopt orphans.
+        let may_be_incomplete = found.iter().all(|process| process.is_zombie)
+            && self.existing_groups().next().is_some();
+        if may_be_incomplete && self.supervisor.is_some() {
+            found.extend(Process::all().filter(|other| self.process_groups.contains(&other.group)));
+        }
+        found
+    }
+
+    /// The groups that have a member, which may be a zombie.
+    fn existing_groups(&self) -> impl Iterator<Item = Pid> {
+        let groups = self.process_groups.iter().copied();
+        groups.filter(|group| has_members(*group))
+    }
+
+    fn forget_unused_groups(&mut self) {
+        self.process_groups
+            .retain(|id| kill(*id, None) != Err(Errno::ESRCH) || has_members(*id));
     }
 }
 
-#[derive(Clone, Copy)]
-struct Process {
-    pid: Pid,
-    group: Pid,
-    /// The start time in clock ticks since boot, which distinguishes processes with the same pid.
-    started: u64,
-}
-
-impl Process {
-    /// Reads fields 5 and 22 of proc_pid_stat(5). Field 2, the name in parentheses, may contain any
-    /// character, so the fields are counted from field 3.
-    fn read(pid: Pid) -> Option<Self> {
-        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        let fields: Vec<_> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        Some(Self {
-            pid,
-            group: Pid::from_raw(fields.get(5 - 3)?.parse().ok()?),
-            started: fields.get(22 - 3)?.parse().ok()?,
-        })
-    }
-
-    fn reread(self) -> Option<Self> {
-        Self::read(self.pid).filter(|now| now.started == self.started)
-    }
-
-    fn children(&self) -> Vec<Self> {
-        let threads = fs::read_dir(format!("/proc/{}/task", self.pid))
-            .into_iter()
-            .flatten();
-        let list: String = threads
-            .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("children")).ok())
-            .collect();
-        let pids = list.split_whitespace().filter_map(|pid| pid.parse().ok());
-        pids.map(Pid::from_raw).filter_map(Self::read).collect()
-    }
+fn has_members(group: Pid) -> bool {
+    killpg(group, None) != Err(Errno::ESRCH)
 }

@@ -2,14 +2,15 @@
 //! or stays stopped until the lease ends.
 //!
 //! The supervisor writes one number per line to the watchdog's stdin: the job's process group, the
-//! milliseconds for which the job may run, and the program's pid. Each later line restarts the
-//! countdown with a new number of milliseconds.
+//! deadline until which the job may run, and the program's pid. Each later line is a new deadline.
+//! Deadlines are milliseconds on the host's monotonic clock, so they stay true if they are read late.
 
 use std::io::{self, Write};
 use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use nix::time::{ClockId, clock_gettime};
 use nix::unistd::{Pid, getpid};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, read, retry_on_intr};
@@ -20,8 +21,16 @@ use super::tree::ProcessTree;
 /// Some systems refuse a timeout of many days.
 const LONGEST_POLL: Duration = Duration::from_secs(60 * 60);
 
+/// The least time between two scans for the job's processes. A scan reads a file for each thread of
+/// the job, and competes with those threads for the CPU.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The supervisor's handle to the watchdog. Dropping the handle without `dismiss` kills the job.
-pub struct Watchdog(Child);
+pub struct Watchdog {
+    process: Child,
+    /// When it kills the job. Once this time has passed, it stays.
+    deadline: Duration,
+}
 
 impl Watchdog {
     pub fn spawn() -> io::Result<Self> {
@@ -32,16 +41,20 @@ impl Watchdog {
             .stderr(Stdio::null())
             .spawn()?;
         rustix::io::ioctl_fionbio(child.stdin.as_ref().expect("it is piped"), true)?;
-        Ok(Self(child))
+        Ok(Self {
+            process: child,
+            deadline: Duration::MAX,
+        })
     }
 
     pub fn pid(&self) -> Pid {
-        Pid::from_raw(self.0.id() as i32)
+        Pid::from_raw(self.process.id() as i32)
     }
 
     /// Must be called before the program starts, because the supervisor may die right afterwards.
     pub fn watch_group(&mut self, group: Pid, time_allowed: Duration) {
-        self.send(format_args!("{group}\n{}", time_allowed.as_millis()));
+        self.deadline = deadline_after(time_allowed);
+        self.send(format!("{group}\n{}", self.deadline.as_millis()));
     }
 
     /// Sends the program's pid, because the program may start a process group of its own.
@@ -51,20 +64,30 @@ impl Watchdog {
 
     /// Tells the watchdog to kill the job after this time, unless it gets a new deadline first.
     pub fn kill_after(&mut self, time: Duration) {
-        self.send(time.as_millis());
+        let deadline = deadline_after(time);
+        self.send(deadline.as_millis());
+        // The line came in time only if the old deadline is still ahead after the write.
+        if !self.may_have_fired() {
+            self.deadline = deadline;
+        }
+    }
+
+    /// Whether a deadline has passed, so that the watchdog may have killed the job.
+    pub fn may_have_fired(&self) -> bool {
+        now() >= self.deadline
     }
 
     /// Ends the watchdog and leaves the job's processes alone.
     pub fn dismiss(mut self) {
         // An error from `try_wait` means that the watchdog was already reaped with the job's
         // orphans, so its pid may now belong to another process.
-        if matches!(self.0.try_wait(), Ok(None)) && self.0.kill().is_ok() {
-            let _ = self.0.wait();
+        if matches!(self.process.try_wait(), Ok(None)) && self.process.kill().is_ok() {
+            let _ = self.process.wait();
         }
     }
 
     fn send(&mut self, line: impl std::fmt::Display) {
-        let pipe = self.0.stdin.as_mut().expect("it is piped");
+        let pipe = self.process.stdin.as_mut().expect("it is piped");
         if let Err(error) = pipe.write_all(format!("{line}\n").as_bytes()) {
             tracing::debug!(%error, "the watchdog is not listening");
         }
@@ -79,47 +102,72 @@ pub fn watch(supervisor: i32) {
     let Some(group) = read_pid(Duration::MAX) else {
         return;
     };
-    let mut countdown = Countdown::new(read_number(Duration::MAX).unwrap_or(0));
-    let program = read_pid(countdown.left());
+    let deadline = read_deadline(Duration::MAX).unwrap_or_default();
+    let program = read_pid(deadline);
     let mut tree = ProcessTree::new(supervisor, getpid(), program.unwrap_or(group), group);
     if program.is_some() {
-        while let Some(millis) = read_number(countdown.left()) {
-            countdown = Countdown::new(millis);
-            tree.refresh();
-        }
+        follow(&mut tree, deadline);
     }
+    // Stop the groups before the first scan, which is slow while the job keeps the CPU busy.
+    tree.signal_groups(Signal::SIGSTOP);
     // Stopped processes can't fork, so the second pass finds children that the first one missed.
     tree.signal(Signal::SIGSTOP);
     tree.signal(Signal::SIGKILL);
 }
 
-struct Countdown {
-    began: Instant,
-    length: Duration,
-}
-
-impl Countdown {
-    fn new(millis: u64) -> Self {
-        Self {
-            began: Instant::now(),
-            length: Duration::from_millis(millis),
+/// Keeps track of the job's processes until the deadline passes or the supervisor exits.
+fn follow(tree: &mut ProcessTree, mut deadline: Duration) {
+    let mut next_scan = now();
+    // A silent supervisor causes no further scans, so that none is going on at the deadline.
+    let mut has_heard = true;
+    loop {
+        let until = if has_heard {
+            next_scan.min(deadline)
+        } else {
+            deadline
+        };
+        // Waiting lines come first, so that scans never delay the news of the supervisor's exit.
+        if has_input_until(until) {
+            let Some(next) = read_deadline(until) else {
+                return;
+            };
+            deadline = next;
+            has_heard = true;
+        } else if now() >= deadline {
+            return;
+        } else {
+            tree.refresh();
+            next_scan = now() + SCAN_INTERVAL;
+            has_heard = false;
         }
     }
-
-    fn left(&self) -> Duration {
-        self.length.saturating_sub(self.began.elapsed())
-    }
 }
 
-fn read_pid(limit: Duration) -> Option<Pid> {
-    let pid = i32::try_from(read_number(limit)?).ok()?;
+/// The time on the monotonic clock. Unlike an `Instant`, it can be sent to another process.
+fn now() -> Duration {
+    let time = clock_gettime(ClockId::CLOCK_MONOTONIC);
+    time.expect("every system has this clock").into()
+}
+
+/// A deadline in whole milliseconds, so that it is the same in both processes.
+fn deadline_after(time: Duration) -> Duration {
+    let millis = now().saturating_add(time).as_millis();
+    Duration::from_millis(millis.try_into().unwrap_or(u64::MAX))
+}
+
+fn read_deadline(until: Duration) -> Option<Duration> {
+    read_number(until).map(Duration::from_millis)
+}
+
+fn read_pid(until: Duration) -> Option<Pid> {
+    let pid = i32::try_from(read_number(until)?).ok()?;
     // A signal to 0 or to the group 1 would reach processes outside the job.
     (pid > 1).then(|| Pid::from_raw(pid))
 }
 
 /// Reads one line from stdin. `None` if no line comes in time, or the supervisor has exited.
-fn read_number(limit: Duration) -> Option<u64> {
-    if !has_input_within(limit) {
+fn read_number(until: Duration) -> Option<u64> {
+    if !has_input_until(until) {
         return None;
     }
     // Lines arrive whole, so these reads don't block. A buffer would hide lines from `poll`.
@@ -134,11 +182,10 @@ fn read_number(limit: Duration) -> Option<u64> {
     }
 }
 
-fn has_input_within(limit: Duration) -> bool {
-    let began = Instant::now();
+fn has_input_until(until: Duration) -> bool {
     let stdin = io::stdin();
     loop {
-        let left = limit.saturating_sub(began.elapsed());
+        let left = until.saturating_sub(now());
         let timeout = Timespec::try_from(left.min(LONGEST_POLL)).expect("an hour fits");
         match poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&timeout)) {
             Ok(0) if left.is_zero() => return false,

@@ -52,9 +52,10 @@ pub struct OnceFlags {
     /// With --once or --once-per, count a run only if the program exits with 0.
     ///
     /// If it fails or is killed, a host that is waiting or starts later runs it again. So it must
-    /// be safe to repeat.
+    /// be safe to repeat. A job that was cancelled, as by SIGTERM or Ctrl-C, does not count either.
+    /// If its program exits with 0, the command exits with 128 + the signal's number.
     #[arg(long, requires = "schedule", conflicts_with_all = CONFLICTING_FLAGS)]
-    until_success: bool,
+    pub until_success: bool,
     /// With --until-success, exit with N instead of 75 if the job has already succeeded, such as 0
     /// in an init container.
     ///

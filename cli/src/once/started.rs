@@ -72,6 +72,11 @@ impl StartedRun<'_> {
         let run = self.run.clone();
         let has_marker = !job.flags.until_success;
         let has_succeeded = ending == ProgramEnd::Exited(0);
+        if let ProgramEnd::Cancelled(signal) = ending {
+            output.with_all_notices().notice(format!(
+                "the job got {signal}, so its run is no success, although the program exited with 0"
+            ));
+        }
         let unused = if has_marker && ending == ProgramEnd::NotStarted {
             self.remove_marker(redlock).await
         } else {
@@ -106,18 +111,18 @@ impl StartedRun<'_> {
 
     async fn release(self, counts: bool, ending: ProgramEnd, output: Output) {
         self.end.send(counts).expect("the section is waiting");
-        match (self.section.await, ending) {
+        match self.section.await {
             // The exit status does not show this failure, so use `message`, which --json keeps.
-            (Err(SectionError::Hold(error @ HoldError::Unrecorded { .. })), _) => {
+            Err(SectionError::Hold(error @ HoldError::Unrecorded { .. })) => {
                 output.message("notice", error)
             }
-            (Err(SectionError::Hold(HoldError::Lost { reason, .. })), ProgramEnd::Exited(_)) => {
+            Err(SectionError::Hold(HoldError::Lost { reason, .. })) if ending.has_exited() => {
                 output.notice(format!(
                     "the lock was lost before its release, so the job may have overlapped with another: {reason}"
                 ))
             }
-            (Err(SectionError::Hold(error)), _) => tracing::debug!(%error, "release"),
-            (Ok(_) | Err(SectionError::NotCounted), _) => {}
+            Err(SectionError::Hold(error)) => tracing::debug!(%error, "release"),
+            Ok(_) | Err(SectionError::NotCounted) => {}
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Every way in which a program can end, and whether its background worker may outlive the lock.
+//! Every way in which a program can end, and whether a daemon that it has started may outlive the lock.
 
 use rustix::process::{Signal, kill_process};
 
@@ -8,9 +8,9 @@ use crate::shell::Host;
 use crate::support::process::is_running;
 use crate::support::wait::eventually;
 
-/// A shell makes a background command ignore SIGINT and SIGQUIT, so only `run` can end this worker.
+/// This worker has a session of its own, so only `run` can end it.
 const START_WORKER: &str = "ulimit -c 0; echo $PPID >supervisor; echo $$ >program
-    (trap '' HUP; exec sh idle worker) &";
+    setsid sh idle worker &";
 
 const FORWARDED: [Signal; 7] = [
     Signal::HUP,
@@ -139,6 +139,10 @@ impl Ending {
 }
 
 async fn check_all_endings(place: Place) {
+    tokio::join!(check_with(place, ""), check_with(place, "--single-child"));
+}
+
+async fn check_with(place: Place, option: &str) {
     let (host, _fleet) = Host::with_masters(1).await;
     let mut terminal = match place {
         Place::NoTerminal => None,
@@ -149,27 +153,23 @@ async fn check_all_endings(place: Place) {
         Place::NoTerminal | Place::Foreground => "",
     };
     let mut flaws = Vec::new();
-    for option in ["", "--single-child"] {
-        for (number, ending) in Ending::all(place).into_iter().enumerate() {
-            let command = format!(
-                "redquorum run a{number}{option} --ttl 1h {option} -- sh job {input} 2>err"
-            );
-            let is_left = ending.play(&host, terminal.as_mut(), &command).await;
-            if is_left != ending.leaves_worker(place, !option.is_empty()) {
-                flaws.push(format!("{ending:?} {option}: worker left: {is_left}"));
-            }
-            let is_explained = host
-                .read("err")
-                .contains("before the program exited with 0");
-            let was_ended = !is_left && ending.code == Some(0);
-            let may_end_by_itself = ending.cause == Cause::ToCommand(Signal::TERM);
-            if is_explained != was_ended && !may_end_by_itself {
-                flaws.push(format!("{ending:?} {option}: explained: {is_explained}"));
-            }
-            let is_reported = host.read("err").contains("without the lock");
-            if is_reported != (is_left && !option.is_empty()) {
-                flaws.push(format!("{ending:?} {option}: warning: {is_reported}"));
-            }
+    for (number, ending) in Ending::all(place).into_iter().enumerate() {
+        let command =
+            format!("redquorum run a{number}{option} --ttl 1h {option} -- sh job {input} 2>err");
+        let is_left = ending.play(&host, terminal.as_mut(), &command).await;
+        if is_left != ending.leaves_worker(place, !option.is_empty()) {
+            flaws.push(format!("{ending:?} {option}: worker left: {is_left}"));
+        }
+        let is_explained = host
+            .read("err")
+            .contains("before the program exited with 0");
+        let was_ended = !is_left && ending.code == Some(0);
+        if is_explained != was_ended {
+            flaws.push(format!("{ending:?} {option}: explained: {is_explained}"));
+        }
+        let is_reported = host.read("err").contains("without the lock");
+        if is_reported != (is_left && !option.is_empty()) {
+            flaws.push(format!("{ending:?} {option}: warning: {is_reported}"));
         }
     }
     assert!(flaws.is_empty(), "{}", flaws.join("\n"));

@@ -6,6 +6,8 @@
 #[macro_use]
 extern crate redquorum_test_support as support;
 
+#[cfg(target_os = "linux")]
+mod background;
 mod config;
 mod credentials;
 #[cfg(target_os = "linux")]
@@ -23,6 +25,10 @@ mod listing;
 mod minimum_hold;
 mod once;
 mod outage;
+#[cfg(target_os = "linux")]
+mod preloaded_threads;
+#[cfg(target_os = "linux")]
+mod process_list;
 mod quarantine;
 #[path = "../../../tests/compat/releases/command/mod.rs"]
 mod released;

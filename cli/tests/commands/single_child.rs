@@ -108,6 +108,20 @@ async fn a_worker_that_the_program_leaves_gets_sigterm_and_ends_under_the_lock()
     }
 }
 
+#[tokio::test]
+async fn a_log_filter_gets_the_last_lines_of_a_daemon_that_fails() {
+    for (flag, end, status) in [("--single-child", "exit 1", 1), ("", "kill -9 $$", 137)] {
+        let (host, _fleet) = Host::with_masters(1).await;
+        host.write("daemon", format!("seq 30; {end}"));
+        // The filter begins to read only when `run` has reaped the daemon.
+        let filter = "while kill -0 $$ 2>/dev/null; do sleep 0.01; done; exec cat >log";
+        host.write("job", format!("exec sh daemon > >({filter})"));
+        let line = format!("redquorum run a {flag} -- bash job");
+        host.run(&line).await.gave(status, "");
+        assert_eq!(host.read("log").lines().count(), 30, "{flag}");
+    }
+}
+
 /// With its input redirected, the job is not in the foreground, so the keys signal only `run`.
 #[tokio::test]
 async fn on_a_terminal_each_forwarded_signal_reaches_only_the_program() {

@@ -110,18 +110,6 @@ async fn a_cancelled_job_keeps_the_lock_until_its_children_have_cleaned_up() {
 }
 
 #[tokio::test]
-async fn a_program_that_exits_may_leave_a_daemon() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    host.run("redquorum run a -- sh -c 'sh idle >log 2>&1 &'")
-        .await
-        .gave(0, "");
-    host.run("redquorum run a --wait 0s -- true")
-        .await
-        .gave(0, "");
-    assert!(is_running(host.pid("pid").await));
-}
-
-#[tokio::test]
 async fn each_signal_arrives_once() {
     let (host, fleet) = Host::with_masters(1).await;
     // The numbers of USR1 and USR2 differ between systems.

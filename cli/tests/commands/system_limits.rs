@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use futures::future::join_all;
 use rustix::process::{Signal, geteuid};
 
-use crate::shell::{Host, Ran, quoted};
+use crate::shell::{Host, Ran, preloading, quoted};
 use crate::support::authority::Authority;
 use crate::support::fleet::Fleet;
 use crate::support::preload;
@@ -148,9 +148,7 @@ async fn sweep(settings: &str, lowest: u32, limiter: impl Fn(u32) -> String, rem
 async fn sweep_deployments(lowest: u32, limiter: impl Fn(u32) -> String, remedy: &str) {
     let shared = open_host("").await;
     let name_server = preload::name_server();
-    let variables = name_server.environment();
-    let variables = variables.map(|(name, value)| format!("{name}={}", quoted(value)));
-    let limiter = |limit| format!("env {} {}", variables.join(" "), limiter(limit));
+    let limiter = |limit| format!("{} {}", preloading(&name_server), limiter(limit));
 
     let fleet = Fleet::start(5).await;
     for count in [1, 2, 5] {

@@ -33,6 +33,14 @@ pub fn quoted(path: impl AsRef<Path>) -> String {
     format!("'{}'", path.replace('\'', r"'\''"))
 }
 
+/// The words that run a command with this library.
+#[cfg(target_os = "linux")]
+pub fn preloading(library: &crate::support::preload::Library) -> String {
+    let variables = library.environment();
+    let variables = variables.map(|(name, value)| format!("{name}={}", quoted(value)));
+    format!("env {}", variables.join(" "))
+}
+
 /// The word that runs the command of this release, which `scripts/build-released` builds.
 pub fn released_command(release: &str) -> String {
     let here = env!("CARGO_MANIFEST_DIR");

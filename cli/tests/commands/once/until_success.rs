@@ -5,6 +5,7 @@ use futures::future::join_all;
 use rustix::process::Signal;
 
 use super::{in_each_mode, run};
+use crate::session;
 use crate::shell::Host;
 
 const MIGRATE: &str = "migrate --once v42 --until-success --done-exit-code 0";
@@ -134,4 +135,38 @@ async fn a_run_of_a_host_without_until_success_is_not_done() {
     host.write("stop", "");
     assert_eq!(first.status().await, Some(3));
     run(&host, &container).await.gave(75, blame);
+}
+
+/// Symfony's commands, for example, exit with 0 when they are asked to end.
+#[tokio::test]
+async fn a_cancelled_run_is_no_success_although_its_program_exits_with_0() {
+    let (host, _fleet) = Host::with_disks(1).await;
+    host.write("job", "trap 'exit 0' TERM INT; . ./idle");
+    for (signal, flags, status) in [
+        (Signal::TERM, "--once a", 143),
+        (Signal::INT, "--once b --quiet", 130),
+        (Signal::TERM, "--once-per 366d --single-child --json", 143),
+    ] {
+        host.write("pid", "");
+        let job = format!("job {flags} --until-success --done-exit-code 0 --");
+        let first = session::start(&host, &format!("redquorum run {job} sh job 2>err"));
+        host.pid("pid").await;
+        first.signal(signal);
+        let first = first.status().await;
+        let second = run(&host, &format!("{job} echo finishes")).await;
+        second.gave(0, "finishes");
+        assert_eq!(first, Some(status));
+        assert_contains!(host.read("err"), "so its run is no success");
+    }
+}
+
+#[tokio::test]
+async fn a_cancelled_run_that_has_used_up_its_name_says_how_to_allow_another() {
+    let (host, _fleet) = Host::with_disks(1).await;
+    host.write("job", "trap 'exit 0' TERM; . ./idle");
+    let first = host.start("redquorum run job --once a -- sh job 2>err");
+    host.pid("pid").await;
+    first.signal(Signal::TERM);
+    assert_eq!(first.status().await, Some(0));
+    assert_contains!(host.read("err"), "redquorum unlock");
 }

@@ -30,7 +30,9 @@ fn is_stopped(pid: Pid) -> bool {
 #[tokio::test]
 async fn the_program_exits() {
     for_each_fault(async |case| {
-        let run = case.start(WARNS_WITH_LONG_TTL, "sh idle & exit 7").await;
+        let run = case
+            .start(WARNS_WITH_LONG_TTL, "setsid sh idle & exit 7")
+            .await;
         assert_eq!(run.status().await, Some(7));
         assert!(!case.is_locked().await);
         assert!(is_running(case.host.pid("pid").await));

@@ -1,0 +1,179 @@
+//! Background processes keep the lock after the program has exited. Daemons don't.
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::pty::{CTRL_C, CTRL_Z, PROMPT, Terminal};
+use crate::session;
+use crate::shell::Host;
+use crate::support::process::is_running;
+use crate::support::wait::eventually;
+
+pub const NOTICE: &str = "the lock is kept until its background processes end";
+
+const JOB: &str = "sh -c 'sh idle &'";
+
+/// Returns the background process, once `run` has said in the file `err` that it waits for it.
+async fn announced(host: &Host) -> Pid {
+    let worker = host.pid("pid").await;
+    host.wait_for("err", NOTICE).await;
+    host.wait_for("err", &format!("{worker} (sh)")).await;
+    worker
+}
+
+#[tokio::test]
+async fn no_job_starts_beside_a_background_process() {
+    let cases = [
+        ("", "sh idle &", 0),
+        ("", "set -e; sh idle & false; wait", 1),
+        ("--quiet", "nohup sh idle >/dev/null 2>&1 &", 0),
+        ("--json", "(sleep 0.2; (sleep 0.2; sh idle &) &) &", 0),
+        ("--shared", "timeout 1h sh idle &", 0),
+        ("--permits 1", "exec timeout 1h sh -c 'sh idle &'", 0),
+        ("--single-child", "exec setsid sh -c 'sh idle &'", 0),
+    ];
+    let check = async |(flags, script, status): (&str, &str, i32)| {
+        let (host, _fleet) = Host::with_masters(1).await;
+        host.write("job", script);
+        let run = host.start(&format!("redquorum run a --ttl 1h {flags} -- sh job 2>err"));
+        announced(&host).await;
+        let rival = format!(
+            "redquorum run a {} -w 0 -- true",
+            flags.replace("--shared", "")
+        );
+        host.run(&rival).await.gave(75, "");
+        host.write("stop", "");
+        assert_eq!(run.status().await, Some(status), "{script}");
+        host.run(&rival).await.gave(0, "");
+        let err = host.read("err");
+        assert_eq!(err.matches("use -o").count(), 1, "{err}");
+    };
+    futures::future::join_all(cases.map(check)).await;
+}
+
+#[tokio::test]
+async fn the_lock_is_extended_for_many_processes_and_a_few_are_named() {
+    let (host, _fleet) = Host::with_masters(3).await;
+    host.write("job", "for i in $(seq 64); do sleep 100 & done");
+    let run = host.start("redquorum run a -- sh job 2>err");
+    host.wait_for("err", " and 59 more;").await;
+    let rival = host.run("redquorum run a -w 11s -- true").await;
+    rival.gave(75, "");
+    run.signal(Signal::TERM);
+    assert_eq!(run.status().await, Some(143));
+}
+
+#[tokio::test]
+async fn a_daemon_or_the_option_close_frees_the_lock() {
+    for (flag, starter) in [("", "setsid"), ("-o", ""), ("--close", "nohup")] {
+        let (host, fleet) = Host::with_masters(1).await;
+        let job = format!("sh -c '{starter} sh idle >log 2>&1 &'");
+        let line = format!("redquorum run a --ttl 1h {flag} -- {job}");
+        host.run(&line).await.gave(0, "");
+        assert_eq!(fleet[0].get("a").await, None);
+        assert!(is_running(host.pid("pid").await));
+    }
+}
+
+/// The zombie's parent has become a daemon, and never reaps it.
+#[tokio::test]
+async fn a_zombie_in_the_group_does_not_keep_the_lock() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let daemon = "sh idle & echo $$ >daemon; exec setsid sleep 100";
+    host.write("job", format!("sh -c '{daemon}' &"));
+    let run = host.start("redquorum run a --ttl 1h -- sh job 2>err");
+    let (worker, daemon) = (announced(&host).await, host.pid("daemon").await);
+    host.write("stop", "");
+    assert_eq!(run.status().await, Some(0));
+    assert_eq!(fleet[0].get("a").await, None);
+    assert_contains!(host.read(&format!("/proc/{worker}/status")), "zombie");
+    kill_process(daemon, Signal::KILL).unwrap();
+}
+
+#[tokio::test]
+async fn the_time_limit_ends_them() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let line = format!("redquorum run a --ttl 1h --time-limit 1s -- {JOB}");
+    host.run(&line).await.gave(124, "--time-limit of 1s");
+    assert_eq!(fleet[0].get("a").await, None);
+}
+
+#[tokio::test]
+async fn a_loss_ends_them() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let run = host.start(&format!("redquorum run a --ttl 1h -- {JOB} 2>err"));
+    let worker = announced(&host).await;
+    fleet[0].wipe().await;
+    assert_eq!(run.status().await, Some(74));
+    assert!(!is_running(worker));
+}
+
+#[tokio::test]
+async fn the_watchdog_ends_them_if_the_command_is_killed_or_frozen() {
+    for (signal, status) in [(Signal::KILL, None), (Signal::STOP, Some(74))] {
+        let (host, _fleet) = Host::with_masters(1).await;
+        let run = host.start(&format!("redquorum run a -- {JOB} 2>err"));
+        let worker = announced(&host).await;
+        run.signal(signal);
+        eventually("the worker ends", async || !is_running(worker)).await;
+        run.signal(Signal::CONT);
+        assert_eq!(run.status().await, status);
+    }
+}
+
+#[tokio::test]
+async fn a_signal_cancels_them_and_the_run_is_no_success() {
+    let cases = [
+        (Signal::TERM, "", 143),
+        (Signal::TERM, "--single-child", 143),
+        (Signal::INT, "", 130),
+    ];
+    for (signal, flag, status) in cases {
+        let (host, _fleet) = Host::with_disks(1).await;
+        let command = format!("redquorum run a --ttl 1h --once x --until-success {flag} --");
+        let run = session::start(&host, &format!("{command} {JOB} 2>err"));
+        let worker = announced(&host).await;
+        // This signal asks for a reload, and there is no program left to get it.
+        run.signal(Signal::HUP);
+        run.signal(signal);
+        assert_eq!(run.status().await, Some(status));
+        assert!(!is_running(worker));
+        assert_contains!(host.read("err"), "before its background processes had");
+        host.run(&format!("{command} true")).await.gave(0, "");
+    }
+}
+
+#[tokio::test]
+async fn a_success_is_recorded_only_after_they_have_ended() {
+    let (host, _fleet) = Host::with_disks(1).await;
+    let command = "redquorum run a --once x --until-success --done-exit-code 0";
+    let run = host.start(&format!("{command} -- {JOB} 2>err"));
+    announced(&host).await;
+    let late = format!("{command} -w 0 -- false");
+    host.run(&late).await.gave(75, "has not succeeded yet");
+    host.write("stop", "");
+    assert_eq!(run.status().await, Some(0));
+    host.run(&late).await.gave(0, "has already run");
+}
+
+#[tokio::test]
+async fn on_a_terminal_ctrl_z_suspends_them_and_ctrl_c_ends_them_and_the_calling_script() {
+    for (wrapper, input) in [("", ""), ("timeout 1h", ""), ("", "</dev/null")] {
+        let (host, fleet) = Host::with_masters(1).await;
+        let mut terminal = Terminal::open(&host).await;
+        host.write("job", "echo $$ >pid; exec sleep 100");
+        let run = format!("redquorum run a --ttl 1h -- {wrapper} sh -c 'sh job &' {input}");
+        host.write("script", format!("{run}; exit 9"));
+        terminal.send("bash script\n", NOTICE).await;
+        let worker = host.pid("pid").await;
+        let state = format!("/proc/{worker}/status");
+        terminal.send(CTRL_Z, "suspended").await;
+        host.wait_for(&state, "(stopped)").await;
+        terminal.send("fg\n", "bash script").await;
+        host.wait_for(&state, "(sleeping)").await;
+        terminal.send(CTRL_C, "so they are ended").await;
+        terminal.expect(PROMPT).await;
+        terminal.send("echo status=$?\n", "status=130").await;
+        assert!(!is_running(worker));
+        assert_eq!(fleet[0].get("a").await, None);
+    }
+}
