@@ -6,6 +6,10 @@ use std::fmt;
 use super::{Forecast, MasterStates, Survives};
 use crate::master::{MasterState, Persistence};
 
+/// A server that first meets `appendonly yes` at its start ignores its snapshot, and starts empty.
+const TURN_APPEND_ONLY_ON: &str = "on all masters, run `CONFIG SET appendonly yes`, wait until INFO shows no \
+    rewrite, and only then edit the config file, because a restart with only that edit would erase the server's data";
+
 /// Something that happens to all servers, together or one at a time; see
 /// [`MasterStates::marker_forecast`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,34 +93,35 @@ impl MasterStates {
 }
 
 /// Why this master loses its markers, or may, with the remedy. `None` if it keeps them.
-fn marker_risk(master: &MasterState, incident: MarkerIncident) -> Option<(Survives, &'static str)> {
+fn marker_risk(master: &MasterState, incident: MarkerIncident) -> Option<(Survives, String)> {
     use Survives::{No, Unknown};
+    let unknown = |why: &str| Some((Unknown, why.to_owned()));
     let Some(setup) = master.known_setup() else {
-        return Some((Unknown, "does not work, so its settings are unknown"));
+        return unknown("does not work, so its settings are unknown");
     };
-    Some(match (incident, setup.persistence) {
+    let loss = match (incident, setup.persistence) {
         (MarkerIncident::MemoryPressure, _) => match setup.evicts {
             Some(false) => return None,
-            Some(true) => (No, "can evict them: set `maxmemory-policy noeviction`"),
-            None => (Unknown, "does not show its `maxmemory-policy`"),
+            Some(true) => "can evict them: set `maxmemory-policy noeviction`".to_owned(),
+            None => return unknown("does not show its `maxmemory-policy`"),
         },
         (_, Persistence::AppendOnly) | (MarkerIncident::Restart, Persistence::Snapshots) => {
             return None;
         }
-        (_, Persistence::Unknown) => (Unknown, "does not show its persistence, which takes +info"),
-        (MarkerIncident::Restart, Persistence::AtMostSnapshots) => (
-            Unknown,
-            "does not show whether it saves snapshots, which takes Redis 7 and +config|get",
-        ),
-        (MarkerIncident::Restart, Persistence::NoLastSnapshot) => (
-            No,
-            "saves nothing at a shutdown: set `appendonly yes` on all masters",
-        ),
-        (MarkerIncident::Crash, _) => (
-            No,
-            "has no append-only file: set `appendonly yes` on all masters",
-        ),
-    })
+        (_, Persistence::Unknown) => {
+            return unknown("does not show its persistence, which takes +info");
+        }
+        (MarkerIncident::Restart, Persistence::AtMostSnapshots) => {
+            return unknown(
+                "does not show whether it saves snapshots, which takes Redis 7 and +config|get",
+            );
+        }
+        (MarkerIncident::Restart, Persistence::NoLastSnapshot) => {
+            format!("saves nothing at a shutdown: {TURN_APPEND_ONLY_ON}")
+        }
+        (MarkerIncident::Crash, _) => format!("has no append-only file: {TURN_APPEND_ONLY_ON}"),
+    };
+    Some((No, loss))
 }
 
 impl fmt::Display for MarkerIncident {

@@ -81,7 +81,7 @@ async fn check(setups: [&[&str]; 3], expected: [&str; 2]) {
     let ran = host.run("redquorum run job --once last -q -- true").await;
     match expected {
         ["yes", "yes"] => assert_eq!(ran.gave(0, "").err, ""),
-        _ => _ = ran.gave(0, WARNING).gave(0, "`appendonly yes`"),
+        _ => _ = ran.gave(0, WARNING).gave(0, "`CONFIG SET appendonly yes`"),
     }
 }
 
@@ -103,6 +103,40 @@ async fn without_a_snapshot_at_the_shutdown_markers_survive_nothing() {
 #[tokio::test]
 async fn with_append_only_files_markers_survive_a_crash() {
     check([APPEND_ONLY; 3], ["yes", "yes"]).await;
+}
+
+/// The operator runs the commands that the advice names, and then edits the config file. A server
+/// that first meets `appendonly yes` at its start ignores its snapshot.
+#[tokio::test]
+async fn following_the_advice_on_persistence_keeps_the_servers_data() {
+    for setup in [SNAPSHOTS, NOTHING] {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("redis.conf");
+        std::fs::write(&config, "").unwrap();
+        let include = ["--include", config.to_str().unwrap()];
+        let mut server = Server::start_with(&[setup, &include].concat()).await;
+        server.run("SET customer 42").await;
+        let host = Host::new(&[server.url()]);
+        let advice = host.run("redquorum run job --once a -- true").await.err;
+
+        let quoted = advice.split('`').skip(1).step_by(2);
+        for command in quoted.filter(|text| text.starts_with("CONFIG SET")) {
+            server.run(command).await;
+        }
+        eventually("the rewrite has ended", async || {
+            let info: String = server.ask("INFO persistence").await;
+            info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+        })
+        .await;
+        std::fs::write(&config, "appendonly yes\n").unwrap();
+        server.shut_down().await;
+        server.restart().await;
+
+        assert_eq!(server.get("customer").await, Some(b"42".into()), "{advice}");
+        assert!(!runs(&host, "a").await);
+        assert_contains!(advice, "would erase");
+        assert_eq!(forecasts(&host).await["crash"]["answer"], "yes");
+    }
 }
 
 #[tokio::test]
