@@ -47,30 +47,6 @@ pages! {
     usage, "docs/guide.md", "Kinds of lock, guards, errors, shutdown, running something once, hand-over, listing locks, and tests.";
 }
 
-/// This page is now part of the [Specification](crate::guide::specification#algorithm-and-protocol).
-#[doc(hidden)]
-pub mod algorithm {}
-
-/// This page is now part of the [Guide](crate::guide::usage#kinds-of-lock).
-#[doc(hidden)]
-pub mod choosing {}
-
-/// This page is now part of [Benchmarks and alternatives](crate::guide::benchmarks#other-libraries).
-#[doc(hidden)]
-pub mod comparison {}
-
-/// This page is now part of [Porting from `SET NX` or rslock](crate::guide::migrating).
-#[doc(hidden)]
-pub mod one_server {}
-
-/// This page is now part of [Hosted servers and permissions](crate::guide::servers#permissions).
-#[doc(hidden)]
-pub mod permissions {}
-
-/// This page is now part of the [Specification](crate::guide::specification#algorithm-and-protocol).
-#[doc(hidden)]
-pub mod protocol {}
-
 /// The samples of the guides, which the tests run.
 ///
 /// # `behind_trait.rs`

@@ -165,9 +165,6 @@ pub use crate::master::MemoryMaster;
 #[cfg(feature = "redis")]
 #[doc(no_inline)]
 pub use crate::master::client_crate as redis;
-#[cfg(feature = "redis")]
-#[allow(deprecated)]
-pub use crate::recipes::once::{OncePer, Run};
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub use crate::runtime::simulation;

@@ -268,10 +268,6 @@ impl<K: Kind> Request<K> {
         S: Future,
     {
         let (guards, finish_on_loss) = self.acquire_for_section().await?;
-        // With several fenced locks, `lease.fencing_token()` normally returns `None`. Under `hold`
-        // it returns the first lock's token, because programs written for earlier versions of this
-        // crate may rely on that.
-        let section = |lease: LeaseHandle| section(lease.with_first_fencing_token());
         run_and_release(guards, section, finish_on_loss).await
     }
 

@@ -31,9 +31,6 @@ pub struct LeaseHandle {
     lease: Arc<LeaseState>,
     /// The leases of all locks, including the first. `None` if there is only one lock.
     group: Option<Arc<LeaseGroup>>,
-    /// Whether `fencing_token` returns the first lock's token if there are several locks. Only
-    /// [`hold`](crate::Request::hold) sets this flag.
-    uses_first_fencing_token: bool,
 }
 
 /// The leases of a critical section that holds more than one lock.
@@ -45,11 +42,7 @@ struct LeaseGroup {
 
 impl LeaseHandle {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
-        Self {
-            lease,
-            group: None,
-            uses_first_fencing_token: false,
-        }
+        Self { lease, group: None }
     }
 
     /// One handle for all these locks. `guards` must not be empty.
@@ -61,15 +54,7 @@ impl LeaseHandle {
         Self {
             lease: guards[0].lease_state().clone(),
             group: group.map(Arc::new),
-            uses_first_fencing_token: false,
         }
-    }
-
-    /// Makes `fencing_token` return the first lock's token instead of `None` if there are several
-    /// locks.
-    pub(super) fn with_first_fencing_token(mut self) -> Self {
-        self.uses_first_fencing_token = true;
-        self
     }
 
     /// The leases of all locks of this handle, whether there is one or several.
@@ -100,8 +85,7 @@ impl LeaseHandle {
     ///
     /// Several locks have no common fencing token, so use
     /// [`fencing_token_of`](Self::fencing_token_of) for them. With several fenced locks, this call
-    /// logs a warning once per process, and returns `None`. Only under
-    /// [`hold`](crate::Request::hold) does the call return the first resource's token instead.
+    /// logs a warning once per process, and returns `None`.
     pub fn fencing_token(&self) -> Option<u64> {
         static WARNING: Once = Once::new();
         let token = self.lease.fence()?;
@@ -114,7 +98,7 @@ impl LeaseHandle {
                 "each of several locks has its own fencing token; use `fencing_token_of(resource)`"
             );
         });
-        self.uses_first_fencing_token.then_some(token)
+        None
     }
 
     /// The fencing token of one resource. `None` if the request was not fenced, or did not name the

@@ -168,12 +168,6 @@ impl Guards {
         self.lease.fencing_token_of(resource)
     }
 
-    /// An alias of [`fencing_token`](Self::fencing_token), with the same name as
-    /// [`LeaseHandle::fencing_token_of`].
-    pub fn fencing_token_of(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
-        self.fencing_token(resource)
-    }
-
     /// The time that is left of the lease that ends first.
     pub fn remaining(&self) -> Duration {
         self.lease.remaining()

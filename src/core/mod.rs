@@ -38,7 +38,6 @@ mod backoff;
 #[cfg(redquorum_break)]
 pub(crate) mod broken;
 mod contact;
-mod deprecated;
 mod drift;
 mod helper_key;
 mod history;
@@ -60,8 +59,6 @@ mod time;
 
 pub use backoff::{Backoff, InvalidBackoff};
 pub use contact::Contact;
-#[allow(deprecated)]
-pub use deprecated::{Evidence, Spread, Tenure};
 pub use drift::{Drift, InvalidDrift};
 pub use helper_key::{helper_key, is_helper_key};
 pub use history::{History, Overlaps, Sighting, Term};

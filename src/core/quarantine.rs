@@ -109,8 +109,8 @@ impl Quarantine {
     /// Whether a holder that requested its lock at `asked` may treat other tokens on a quarantined
     /// server as stale (S24).
     ///
-    /// With a limit, the server may have granted the lock to other clients, and clients of release
-    /// 0.1.4 do not [record](super::LimitedPause) that the pause is over. Such a grant is
+    /// With a limit, the server may have granted the lock to other clients, and such a client may
+    /// have failed to [record](super::LimitedPause) that the pause is over. Such a grant is
     /// impossible if the server came up after the request, and less than the limit has passed
     /// since.
     pub fn allows_removal(self, asked: Moment, now: Moment) -> bool {

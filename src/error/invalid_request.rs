@@ -41,15 +41,6 @@ pub enum InvalidRequest {
     /// The retry policy can't be used.
     #[error(transparent)]
     Retry(#[from] InvalidRetry),
-    /// Never returned: a [`min_hold`](crate::Request::min_hold) may be longer than the TTL.
-    #[deprecated(note = "never returned: a min_hold may be longer than the TTL")]
-    #[error("a min_hold of {min_hold:?} is longer than the TTL of {ttl:?}; ask for a longer TTL")]
-    MinHold {
-        /// What was asked for.
-        min_hold: Duration,
-        /// The TTL.
-        ttl: Duration,
-    },
     /// A shared lock can't have a minimum hold, because a read lock does not exclude other readers.
     #[error("a shared lock can't have a min_hold")]
     SharedMinHold,

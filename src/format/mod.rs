@@ -4,16 +4,11 @@
 //!
 //! To tell its own keys from an application's (S21), the library checks a read lock's expiry and
 //! its first and last member, a queue's first member, and a counter's fields. A bare UUID with an
-//! expiry may be a token of release 0.1.0, or an application's session id. So `list` and `unlock`
+//! expiry may be a token in the first format, or an application's session id. So `list` and `unlock`
 //! take it for a lock only if two masters have the same one.
 //!
-//! Older releases don't know all formats:
-//!
-//! - 0.1.0 polls instead of queueing, and 0.1.1 lacks the queue for permits.
-//! - Releases up to 0.1.3 ignore the `switchover` key, and those up to 0.1.4 ignore the `writable`
-//!   and `voting` keys.
-//! - A ticket whose UUID has version 4 does not state its TTL or its number of copies, so only the
-//!   quarantine protects it after a restart.
+//! A ticket whose UUID has version 4 does not state its TTL or its number of copies, so only the
+//! quarantine protects it after a restart.
 
 pub(crate) mod key;
 pub mod marker;

@@ -7,7 +7,6 @@
 
 mod acquire;
 mod backoff;
-mod deprecated;
 mod drift;
 mod extension;
 mod extension_schedule;

@@ -1,11 +1,9 @@
-//! Who is the same server on another connection, and since when it counts (S13). `Tenure` is a
-//! `History` without overlaps.
-#![allow(deprecated)]
+//! Who is the same server on another connection, and since when it counts (S13).
 
 use std::time::Duration;
 
 use proptest::prelude::*;
-use redquorum::core::{Age, Identity, Moment, Tenure};
+use redquorum::core::{Age, History, Identity, Moment, Overlaps, Sighting};
 
 use crate::any_moment;
 
@@ -31,12 +29,25 @@ fn at(secs: u64) -> Moment {
     Moment::from_origin(Duration::from_secs(secs))
 }
 
+/// The age that counts for a server that `says` how old it is, at an address without overlaps.
+fn find(history: &mut History, identity: Identity, says: Age, now: Moment) -> Age {
+    let server = Sighting {
+        identity,
+        age: says,
+        is_promoted: false,
+        address: "",
+    };
+    history.enter(server, Overlaps::default(), now).age()
+}
+
 /// The ages, in seconds and at once, of servers that say to be up for 1000 s.
 fn ages<const N: usize>(found: [(u64, Identity); N]) -> [u64; N] {
-    let mut tenure = Tenure::default();
+    let mut history = History::default();
     found.map(|(now, server)| {
         let says = Age::known(Duration::from_secs(1000), at(now));
-        tenure.find(server, says, at(now)).at(at(now)).as_secs()
+        find(&mut history, server, says, at(now))
+            .at(at(now))
+            .as_secs()
     })
 }
 
@@ -49,10 +60,10 @@ proptest! {
         then in any_moment(),
         up_for in any::<Duration>(),
     ) {
-        let mut tenure = Tenure::default();
+        let mut history = History::default();
         let says = Age::known(up_for, first);
-        prop_assert_eq!(tenure.find(known.clone(), says, first), says, "nobody was there before");
-        let age = tenure.find(found.clone(), Age::known(up_for, then), then);
+        prop_assert_eq!(find(&mut history, known.clone(), says, first), says, "nobody was there before");
+        let age = find(&mut history, found.clone(), Age::known(up_for, then), then);
         let expected = if found.continues(&known) { says } else { Age::since(then) };
         prop_assert_eq!(age, expected);
     }

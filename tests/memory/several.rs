@@ -304,11 +304,10 @@ async fn a_fencing_token_of_several_locks_is_asked_for_by_resource() {
         let named = ["x", "y", "z"].map(|name| lease.fencing_token_of(name));
         assert_eq!(Vec::from_iter(own.chain([None])), named);
         assert!(named[0].is_some() && named[0] != named[1]);
-        Ok::<_, Error>((lease.fencing_token(), named[0]))
+        Ok::<_, Error>(lease.fencing_token())
     };
-    assert_eq!(both.clone().run(section).await.unwrap().0, None);
-    let (unnamed, first) = both.hold(section).await.unwrap().unwrap();
-    assert_eq!(unnamed, first);
+    assert_eq!(both.clone().run(section).await.unwrap(), None);
+    assert_eq!(both.hold(section).await.unwrap().unwrap(), None);
 }
 
 /// The request gets one lock at once, and then waits for another. The default TTL is 10 s.

@@ -61,7 +61,7 @@ async fn every_kind_of_lock_keeps_a_rival_out_on_five_masters() {
         assert!(refused.is_busy(), "{kind:?}: {refused}");
         held.release().await.unwrap();
         // These two keep their key until the minimum hold or the period is over.
-        if !matches!(kind, Kind::MinHold | Kind::OncePer) {
+        if kind != Kind::MinHold {
             let next = finished(request.acquire(Wait::Forever)).await.unwrap();
             next.release().await.unwrap();
         }

@@ -163,11 +163,6 @@ impl Call {
                 Held::Several(self.configure(request, wait).await?)
             }
             Kind::MinHold => Held::One(request.min_hold(self.min_hold).await?),
-            #[allow(deprecated)]
-            Kind::OncePer => match request.once_per(self.span.unwrap_or(PERIOD)).await? {
-                Some(run) => Held::One(run.guard),
-                None => return Ok(None),
-            },
             Kind::Resume => {
                 let ticket = match &self.ticket {
                     Some(ticket) => ticket.clone(),

@@ -25,8 +25,6 @@ pub enum Kind {
     OnceSpawned,
     OnceUntilSuccess,
     OnceEvery,
-    /// The deprecated form of `OnceEvery`, which has a guard.
-    OncePer,
     /// From a ticket.
     Resume,
     /// It has no wait limit.
@@ -36,7 +34,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 17] = [
         Self::Plain,
         Self::Fenced,
         Self::Shared,
@@ -51,7 +49,6 @@ impl Kind {
         Self::OnceSpawned,
         Self::OnceUntilSuccess,
         Self::OnceEvery,
-        Self::OncePer,
         Self::Resume,
         Self::Election,
         Self::Blocking,
@@ -65,10 +62,7 @@ impl Kind {
     /// Whether it leaves the marker of a run.
     pub fn is_once(self) -> bool {
         use Kind::*;
-        matches!(
-            self,
-            Once | OnceSpawned | OnceUntilSuccess | OnceEvery | OncePer
-        )
+        matches!(self, Once | OnceSpawned | OnceUntilSuccess | OnceEvery)
     }
 
     pub fn is_permit(self) -> bool {
@@ -137,5 +131,5 @@ impl Kind {
 /// How long markers, tickets and minimum holds last.
 pub const DAY: Duration = Duration::from_secs(86_400);
 
-/// The period of `OnceEvery` and `OncePer`: the longest that there is.
+/// The period of `OnceEvery`: the longest that there is.
 pub const PERIOD: Duration = Duration::from_secs(366 * 86_400);

@@ -69,8 +69,7 @@ impl HolderInfo {
     /// indefinitely on purpose.
     ///
     /// Use the result only for display, because a leader is recognised by the last digits of its
-    /// token. The result is false for leaders that run version 0.1.5 or older, and true by chance
-    /// for one in 16 million other holders.
+    /// token. The result is true by chance for one in 16 million other holders.
     pub fn is_leader(&self) -> bool {
         self.state == HolderState::Held && Value::is_leader(&self.token)
     }

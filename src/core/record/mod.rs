@@ -47,8 +47,6 @@ pub use self::reclaim::{Grant, Takeover};
 pub use self::release::{PendingRelease, ReleaseOutcome, Retries};
 pub use self::repair::{ExtendReply, ExtendStep};
 pub use self::row::TakeStatus;
-/// The name of [`MastersView`] in release 0.1.4.
-pub use MastersView as View;
 
 use self::monitor::RepairBackoff;
 use self::row::MasterRow;

@@ -121,7 +121,7 @@ impl TicketCheck<'_> {
         }
         match self.ticket.ttl_and_copies() {
             Some((ttl, written)) => self.verify_unused(replies, ttl, written).await,
-            // An older version of this library wrote the ticket, and did not record how many
+            // The ticket has the first format, which does not record how many
             // masters got it. `verify_unused` needs that number. So the only protection against a
             // second resume is that a restarted master may not vote during its quarantine.
             None => Ok(()),

@@ -10,7 +10,6 @@
 //! marker belong to one request, so they share one limit on waiting. The request queues for the
 //! lock only once, unless it has to give the lock up and retry.
 
-mod deprecated;
 mod schedule;
 mod start;
 
@@ -19,8 +18,6 @@ use std::ops::Deref;
 use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
-#[allow(deprecated)]
-pub use self::deprecated::{OncePer, Run};
 use self::schedule::Schedule;
 use self::start::PreparedRun;
 use crate::api::finish::finish;

@@ -1,6 +1,6 @@
 //! Jobs that must not repeat: `once` and its markers.
 
-mod deprecated_once_per;
+mod periods;
 
 use std::cell::Cell;
 use std::future::pending;
@@ -426,11 +426,6 @@ async fn the_compiler_warns_of_a_result_that_is_ignored() -> Result<(), HoldErro
     {
         succeed(charge(&redlock, false)).await?;
     }
-    #[expect(deprecated)]
-    let run = redlock.lock(KEY).once_per(DAY).await?.unwrap();
-    #[expect(deprecated)]
-    let start = run.period_start;
-    assert!(start.elapsed().unwrap_or_default() <= DAY);
     Ok(())
 }
 

@@ -38,8 +38,8 @@ async fn s22_only_keys_of_auto_extended_locks_on_a_master_with_replicas_outlive_
             assert_margin(server, &guard, margin).await;
             guard.release().await.unwrap();
         }
-        // The keys of these last for the minimum hold, the period or the life of the ticket.
-        let kinds = Kind::all_but(&[Kind::MinHold, Kind::OncePer, Kind::Resume]);
+        // The keys of these last for the minimum hold or the life of the ticket.
+        let kinds = Kind::all_but(&[Kind::MinHold, Kind::Resume]);
         for kind in kinds.filter(|kind| kind.has_guard()) {
             let call = || kind.call(&redlock, "a").auto_extend();
             for (call, margin) in [(call(), overlap), (call().ttl(DEFAULT_TTL), Duration::ZERO)] {

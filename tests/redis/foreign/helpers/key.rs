@@ -32,7 +32,7 @@ impl Key {
             Self::Queue => format!("{{lock:{name}}}:queue"),
             Self::Reservations => format!("lock:{}:since", kind.queue(name)),
             Self::Counter => format!("{{lock:{name}}}:fence"),
-            Self::Marker if matches!(kind, Kind::OnceEvery | Kind::OncePer) => {
+            Self::Marker if kind == Kind::OnceEvery => {
                 let period = PERIOD.as_millis();
                 // A period is entered early by the default skew.
                 let now = UNIX_EPOCH.elapsed().unwrap().as_millis() + 30_000;
