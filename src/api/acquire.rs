@@ -42,8 +42,9 @@ impl<K: Kind> Request<K> {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future **stops the section halfway**, logs a warning, and releases the lock. A
-    /// web framework drops a handler's future when a client disconnects, so handlers should use
+    /// Dropping the future **stops the section halfway**, logs a warning, and releases the lock. If
+    /// the section has [reserved](LeaseHandle::reserve) time, the lock stays taken until that is
+    /// over. A web framework drops a handler's future when a client disconnects, so handlers should use
     /// [`run_spawned`](Self::run_spawned).
     #[doc(alias("using", "with_lock"))]
     pub async fn run<F, S, T, E>(self, section: F) -> Result<T, E>

@@ -18,6 +18,7 @@ use crate::lease::target::Target;
 use crate::lease::{lengthen_to_min_hold, monitor, telemetry};
 use crate::runtime::activity::Activity;
 use crate::runtime::log::{self, in_span, text};
+use crate::runtime::sections;
 use crate::settings::InvalidTime;
 use crate::settings::timing::SHORTEST_HEARTBEAT;
 use crate::waiting::progress::WaitProgress;
@@ -63,18 +64,21 @@ impl<K: Kind> Request<K> {
         // those releases too.
         let activity = self.coordinator.activity();
         let _shutdown_blocker = activity.users.token();
-        // Choose the signal that cancels this request. `closing` fires as soon as a drain or
-        // shutdown begins. `stopping` fires at once in a shutdown, but only near the time limit in
-        // a drain. A kind of lock with `HANDLES_DRAIN` gets the later signal, and watches `closing`
-        // itself.
-        let cancellation = if K::HANDLES_DRAIN {
-            &activity.stopping
-        } else {
-            &activity.closing
+        // A kind of lock with `HANDLES_DRAIN` watches for a drain itself. It is cancelled here only
+        // by `stopping`, which fires at once in a shutdown, and near the time limit in a drain.
+        let cancellation = async {
+            if K::HANDLES_DRAIN {
+                activity.stopping.cancelled().await;
+            } else {
+                activity.until_refused().await;
+            }
         };
         let result = tokio::select! {
             biased;
-            () = cancellation.cancelled() => Err(LockError::Shutdown),
+            () = cancellation => {
+                sections::record_refusal(activity);
+                Err(LockError::Shutdown)
+            }
             result = in_span!(
                 "lock",
                 resource = as_text(&self.resource),
@@ -109,7 +113,7 @@ impl<K> Request<K> {
             key,
             terms,
             // Whether the keys outlive the lease, so that the lock survives a failover.
-            has_margin: self.has_margin(),
+            has_margin: self.options.has_margin(),
             is_leader: self.options.is_leader,
         })
     }
@@ -134,12 +138,6 @@ impl<K> Request<K> {
             Ok(guard)
         };
         progress.run_with_restarts(run).await
-    }
-
-    /// Whether the lock's keys get a *margin*: extra time to live beyond the lease, which lets the
-    /// lock survive a failover (S22). The margin is added only on masters that can fail over.
-    pub(crate) fn has_margin(&self) -> bool {
-        self.options.auto_extend && self.options.survive_failover.is_on()
     }
 
     /// Starts the clock of this request's wait. Returns the value that counts the time and the
@@ -180,7 +178,7 @@ impl<K> Request<K> {
             try_join_all(lengthened).await.map_err(Failure::Retry)?;
         }
         for lease in guards.iter().map(Guard::lease_state) {
-            if self.options.auto_extend {
+            if self.options.is_auto_extended() {
                 lease.extend_automatically(self.options.max_hold, self.options.heartbeat);
             } else {
                 monitor::start_if_long(lease, ttl.max(min_hold));

@@ -21,16 +21,19 @@ use crate::runtime::log;
 /// Holds a lock until the lock is released or the *lease* ends. The lease is the time for which the
 /// holder may rely on the lock.
 ///
-/// Dropping the guard releases the lock on all masters in the background. To learn whether the lock
-/// was still held, call [`release`](Self::release) instead.
+/// Dropping the guard releases the lock on all masters in the background. If the process then
+/// exits, it waits up to a second for that. To learn whether the lock was still held, call
+/// [`release`](Self::release) instead.
 ///
 /// **Keep the guard in a variable.** `let _ = request.await?` and
 /// `if request.try_once().await.is_ok()` drop it at once, so the work runs without the lock.
 ///
-/// The lease ends within one TTL, 10 s by default, unless you extend it or the request has
+/// The library extends the lock until the guard is released or dropped, so a guard that is leaked
+/// holds it until the process ends. If the request has a [`ttl`](crate::Request::ttl), the lock
+/// expires instead, unless you extend it or the request also has
 /// [`auto_extend`](crate::Request::auto_extend).
 ///
-/// A guard does not stop your code when the lease ends. Call [`reserve`](Self::reserve) before each
+/// A guard does not stop your code if the lock is lost. Call [`reserve`](Self::reserve) before each
 /// step that matters, or wait for [`lost`](Self::lost).
 ///
 /// ```no_run
@@ -113,6 +116,10 @@ impl Guard {
     /// # }
     /// ```
     ///
+    /// If a section is dropped unfinished, as by its caller's timeout or a drain, its lock stays
+    /// taken until the reserved time is over. A section that returns, or a guard that is dropped,
+    /// releases the lock at once.
+    ///
     /// A write can still be delayed on its way to the resource. If a late write would do harm, make
     /// the write idempotent, or use a [fencing token](crate::Request::fenced).
     ///
@@ -175,7 +182,8 @@ impl Guard {
     /// # }
     /// ```
     ///
-    /// If `ttl` is less than the remaining lease, only this guard's lease is shortened. The keys
+    /// An [auto-extended](crate::Request::auto_extend) lock needs no such call, and its extensions
+    /// go on after one. If `ttl` is less than the remaining lease, only this guard's lease is shortened. The keys
     /// keep their expiry, so other clients don't get the lock sooner. To free the lock, call
     /// [`release`](Self::release).
     ///

@@ -316,7 +316,7 @@ impl Redlock {
             terms: self.default_terms(),
             drift: settings.drift,
             quarantine: settings.quarantine(),
-            has_margin: settings.survive_failover.is_on(),
+            has_margin: settings.survive_failover.unwrap_or(true),
             wait: settings
                 .wait
                 .unwrap_or_else(|| settings.longest_overlap.default_wait().into()),

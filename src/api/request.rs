@@ -13,7 +13,7 @@ use crate::api::permit::OneOf;
 use crate::coordinator::Coordinator;
 use crate::error::LockError;
 use crate::lease::telemetry::Intent;
-use crate::settings::{Retry, SurviveFailover, Wait};
+use crate::settings::{Retry, Wait};
 
 /// A request for a lock, made by [`Redlock::lock`](crate::Redlock::lock).
 ///
@@ -60,13 +60,15 @@ pub struct Request<K = Plain> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     pub(crate) ttl: Duration,
-    pub(super) survive_failover: SurviveFailover,
+    /// Whether `ttl` is the request's own, and not the builder's.
+    has_own_ttl: bool,
+    survive_failover: Option<bool>,
     pub(crate) wait: Option<Wait>,
     pub(crate) retry: Retry,
     pub(super) max_outage: Option<Duration>,
     pub(super) fail_if_busy: bool,
     pub(super) is_fair: bool,
-    pub(super) auto_extend: bool,
+    auto_extend: bool,
     pub(super) max_hold: Duration,
     /// The heartbeat timeout, or [`Duration::MAX`] if the request needs no heartbeat.
     pub(super) heartbeat: Duration,
@@ -80,10 +82,22 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// Whether the lock is extended until it is given up. Only a TTL on the request lets it expire.
+    pub(super) fn is_auto_extended(&self) -> bool {
+        self.auto_extend || !self.has_own_ttl
+    }
+
+    /// Whether the lock's keys get a *margin*: extra time to live beyond the lease, which lets the
+    /// lock survive a failover (S22). The margin is added only on masters that can fail over. A TTL
+    /// on the request limits how long a crashed holder may block others, so it turns the default off.
+    pub(super) fn has_margin(&self) -> bool {
+        self.is_auto_extended() && self.survive_failover.unwrap_or(!self.has_own_ttl)
+    }
+
     pub(super) fn intent(&self) -> Intent {
         if !self.is_open_ended && !self.is_leader {
             Intent::Release
-        } else if self.auto_extend {
+        } else if self.is_auto_extended() {
             Intent::Keep
         } else {
             Intent::KeepOrLetExpire
@@ -98,6 +112,7 @@ impl Request {
             resource: resource.into(),
             options: Options {
                 ttl: settings.ttl,
+                has_own_ttl: false,
                 survive_failover: settings.survive_failover,
                 wait: settings.wait,
                 retry: settings.retry,
@@ -285,12 +300,15 @@ impl<K: Fenceable> Request<K> {
 }
 
 impl<K: Kind> Request<K> {
-    /// Sets the time to live (TTL) of the lock's keys, rounded down to whole milliseconds. The lock
-    /// is valid for the TTL, minus the time that the acquisition took, minus an allowance for
-    /// [clock drift](crate::Builder::drift_factor).
+    /// Makes a guard's lock expire after this time to live (TTL), rounded down to whole
+    /// milliseconds. Without this option, the lock has the [builder's TTL](crate::Builder::ttl), and
+    /// is extended until the guard is dropped. A [section](Self::run), or a guard with
+    /// [`auto_extend`](Self::auto_extend), is extended in either case.
     ///
-    /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
-    /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks other
+    /// The lock is valid for the TTL, minus the time that the acquisition took, minus an allowance
+    /// for [clock drift](crate::Builder::drift_factor).
+    ///
+    /// Long work needs no long TTL. With a TTL of an hour, a crashed holder blocks other
     /// clients for an hour. A server that has just started also grants no such lock for an hour,
     /// because it may have forgotten one that is still held (the *quarantine*). A long TTL is
     /// right for a [port](crate::guide::migrating) of a lock that has one, and for a lock that must
@@ -303,18 +321,18 @@ impl<K: Kind> Request<K> {
     /// If the TTL is above 10 s, the library starts to check the lock in the background once it has
     /// been held for 250 ms. The library then puts the key back if a master restarts.
     ///
-    /// Once a TTL is set, [`survive_failover`](Self::survive_failover) is off by default.
+    /// With this option, [`survive_failover`](Self::survive_failover) is off by default.
     #[doc(alias("expiry", "lease_time"))]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.options.ttl = ttl;
-        self.options.survive_failover.is_ttl_set = true;
+        self.options.has_own_ttl = true;
         self
     }
 
     /// Sets whether this lock survives a planned failover, provided that it is auto-extended. This
     /// overrides [`Builder::survive_failover`](crate::Builder::survive_failover).
     pub fn survive_failover(mut self, on: bool) -> Self {
-        self.options.survive_failover.chosen = Some(on);
+        self.options.survive_failover = Some(on);
         self
     }
 
@@ -347,7 +365,7 @@ impl<K: Kind> Request<K> {
     ///
     /// /// Returns `None` if the caller is to rebuild the cache without the lock.
     /// async fn lock_cache(redlock: &Redlock) -> Result<Option<Guard>, LockError> {
-    ///     match redlock.lock("cache").auto_extend().max_outage(Duration::from_millis(200)).await {
+    ///     match redlock.lock("cache").max_outage(Duration::from_millis(200)).await {
     ///         Ok(guard) => Ok(Some(guard)),
     ///         Err(error) if matches!(error.cause(), LockError::NoQuorum { .. }) => Ok(None),
     ///         Err(error) => Err(error),
@@ -366,9 +384,10 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// Keeps extending the lock to its [TTL](Self::ttl) in the background, until the lock is
-    /// released, dropped, lost, or held for [`max_hold`](Self::max_hold), **which is one hour by
-    /// default**.
+    /// Keeps extending the lock in the background, although the request has a [`ttl`](Self::ttl).
+    /// Sections, and guards whose request has no TTL, are *auto-extended* without this option. The
+    /// extensions go on until the lock is released, dropped, lost, or held for
+    /// [`max_hold`](Self::max_hold).
     ///
     /// The lock is extended after each third of the TTL, but at most nine times a second. With a
     /// TTL under 200 ms or so, the lock is extended when four sevenths of the lease are over. If
@@ -380,23 +399,6 @@ impl<K: Kind> Request<K> {
     ///
     /// **Give an auto-extended lock a TTL of at least 2 s**, and more on distant servers. A shorter
     /// lease can end while the client replaces a connection that has died silently.
-    ///
-    /// A [section](Self::run) is always auto-extended, so you need this option only for a guard. A
-    /// guard does not stop your work when the lock is lost, so watch for the loss:
-    ///
-    /// ```no_run
-    /// # async fn export() {}
-    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
-    /// let guard = redlock.lock("export").auto_extend().await?;
-    /// tokio::select! {
-    ///     biased; // after a pause of the process, notice the loss before doing more work
-    ///     reason = guard.lost() => anyhow::bail!("the export was stopped: {reason}"),
-    ///     () = export() => {}
-    /// }
-    /// guard.release().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
     #[doc(alias("watchdog", "auto_renew", "keep_alive"))]
     pub fn auto_extend(mut self) -> Self {
         self.options.auto_extend = true;
@@ -404,14 +406,13 @@ impl<K: Kind> Request<K> {
     }
 
     /// Sets for how long the lock is extended [automatically](Self::auto_extend). The default is
-    /// the builder's `max_hold`, which is an hour unless you change it. **A lease for the life of a
-    /// process needs [`Duration::MAX`]**, which means no limit.
+    /// the builder's `max_hold`, which is no limit unless you set one.
     ///
     /// After this time no extension is sent. The lock lasts for up to one more TTL, and then ends
     /// with the reason [`MaxHold`](crate::LossReason::MaxHold). So a section that hangs does not
     /// keep other clients waiting for ever. Without automatic extension, `max_hold` ends no lock.
     ///
-    /// `Duration::MAX` on the request also tells the log and the metrics that a guard is held for
+    /// `Duration::MAX` means no limit. On the request, it also tells the log and the metrics that a guard is held for
     /// long on purpose, so that it never counts as [stuck](crate::guide::monitoring#alerts). Without
     /// automatic extension, such a guard may also be left to expire. That counts as a loss only if
     /// an extension has failed, or if you call `extend` or `release` too late. Sections always count.
@@ -429,7 +430,7 @@ impl<K: Kind> Request<K> {
     /// timeout must be at least 10 ms; by default no beat is needed.
     ///
     /// Extensions run on the library's own thread, so a holder that hangs, or whose whole runtime
-    /// is blocked, would keep its lock until [`max_hold`](Self::max_hold). With a heartbeat, the
+    /// is blocked, would keep its lock until its process ends. With a heartbeat, the
     /// lease ends within `timeout` plus one TTL of the last beat, with the reason
     /// [`MissedHeartbeat`](crate::LossReason::MissedHeartbeat). Beat from the work itself, not from
     /// a separate timer.

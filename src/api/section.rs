@@ -1,6 +1,7 @@
 //! Runs a *section*, the user's closure, under locks that are already acquired.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::panic::resume_unwind;
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::error::report::RoundReport;
 use crate::error::{LockError, ReleaseError};
 use crate::lease::{LeaseState, LossReason};
 use crate::runtime::log::{self, SectionSpan, log, text};
+use crate::runtime::sections;
 
 /// Spawns a section on the caller's runtime, and awaits the result. The section's locks must
 /// already be held. If the caller drops this future and the section then fails, a warning is
@@ -98,9 +100,16 @@ where
 {
     let lease = LeaseHandle::from_guards(guards);
     let activity = guards[0].lease_state().claim().coordinator.activity();
-    let unfinished = UnfinishedSection::new(&guards[0]);
+    let unfinished = UnfinishedSection::new(guards);
+    let mut was_refused = false;
     let outcome = {
         let mut section = pin!(section(lease.clone()));
+        let mut section = poll_fn(|context| {
+            let (poll, is_refused) =
+                sections::poll_inside(activity, || section.as_mut().poll(context));
+            was_refused |= is_refused;
+            poll
+        });
         tokio::select! {
             // Check for a loss first. If the lease ran out while the process was paused, the
             // section must not be polled again, unless `finish_on_loss` is set.
@@ -118,11 +127,19 @@ where
             // `stopping` fires at a shutdown, or when a drain is near its time limit.
             () = activity.stopping.cancelled(), if !finish_on_loss => {
                 unfinished.report_shutdown();
+                unfinished.keep_reserved();
                 return Err(HoldError::Shutdown);
             }
         }
     };
-    unfinished.disarm();
+    // A section that was refused a further lock may return that error, with its work half done.
+    if was_refused {
+        unfinished.report_shutdown();
+    }
+    match outcome {
+        Err((_, None)) => unfinished.keep_reserved(),
+        Ok(_) | Err((_, Some(_))) => unfinished.disarm(),
+    }
     outcome.map_err(|(reason, value)| HoldError::Lost { reason, value })
 }
 

@@ -28,8 +28,8 @@ pub struct ShutdownError {
     /// The number of guards and requests that are still alive. A request stays alive during a
     /// shutdown if nobody polls it.
     pub active: usize,
-    /// The number of sections that were dropped unfinished during a drain. Always 0 from
-    /// `shutdown`, which is meant to drop sections.
+    /// The number of sections that were dropped unfinished near the limit of a drain, or were
+    /// refused a further lock then. Always 0 from `shutdown`, which is meant to drop sections.
     pub stopped: usize,
     /// The number of sections that were dropped unfinished because their runtime ended, before or
     /// during a drain. A later drain does not count these sections again. Always 0 from `shutdown`.
@@ -80,7 +80,9 @@ impl Redlock {
     ///
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown).
     /// 2. Each [section](crate::Request::run) is dropped at its next `.await`, and then its lock is
-    ///    released. A section with [`finish_on_loss`](crate::Request::finish_on_loss) may finish.
+    ///    released. If it has [reserved](crate::Guard::reserve) time, the masters free the lock
+    ///    when that is over. A section with [`finish_on_loss`](crate::Request::finish_on_loss) may
+    ///    finish.
     /// 3. The call waits until all guards are released or dropped. It then waits for each release
     ///    until a quorum has confirmed it, or the key's TTL has passed. In the second case, the key
     ///    can live for one more TTL if an extension was held up in the network.
@@ -141,9 +143,10 @@ impl Redlock {
     /// `limit` at the latest.
     ///
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown),
-    ///    even if a running section makes the request. [`shutting_down`](Self::shutting_down)
-    ///    becomes ready. A [job](crate::Once) still starts if the masters are already being told
-    ///    that its run has begun.
+    ///    unless a running section of this client awaits them. A task that a section has spawned is
+    ///    not part of the section. [`shutting_down`](Self::shutting_down) becomes ready. A
+    ///    [job](crate::Once) still starts if the masters are already being told that its run has
+    ///    begun.
     /// 2. [Sections](crate::Request::run), including the sections of
     ///    [`lead`](crate::Election::lead) and [`Once::run`](crate::Once::run), go on. Work that
     ///    never ends by itself, such as a leader's, should watch `shutting_down` and return.
@@ -173,7 +176,7 @@ impl Redlock {
     ///
     /// # Errors
     ///
-    /// [`ShutdownError`] if step 3 dropped a section, or some locks were not released within the
+    /// [`ShutdownError`] if step 3 stopped a section, or some locks were not released within the
     /// limit. The call also fails if a runtime has ended with an unfinished section, even before
     /// the call.
     ///
@@ -259,7 +262,7 @@ impl Redlock {
     /// # use std::time::Duration;
     /// # async fn process_batch() {}
     /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
-    /// let request = redlock.lock("worker").max_hold(Duration::MAX);
+    /// let request = redlock.lock("worker");
     /// let working = request.hold(async |_lease| loop {
     ///     process_batch().await; // outside the `select!`, so that a drain lets the batch finish
     ///     tokio::select! {

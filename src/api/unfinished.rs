@@ -1,4 +1,4 @@
-//! Logs critical sections that are dropped halfway, or that fail after their caller has gone.
+//! Critical sections that are dropped halfway, or that fail after their caller has gone.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,41 +13,58 @@ use crate::runtime::incident::IncidentKind;
 use crate::runtime::log::log;
 
 /// A drop guard that lives while a *section*, the user's closure, runs under a lock. If this value
-/// is dropped without a call of `disarm`, it logs that the section was dropped halfway.
+/// is simply dropped, it logs that the section was dropped halfway, and keeps the section's locks
+/// taken for the time that the section has reserved.
 ///
-/// This value borrows the lock's `Guard`, so it is always dropped before that guard.
-/// `Redlock::drain` waits for all guards, so the section is reported before the drain returns.
-pub(super) struct UnfinishedSection<'a>(&'a Guard);
+/// This value borrows the locks' guards, so it is always dropped before them. `Redlock::drain`
+/// waits for all guards, so the section is reported before the drain returns.
+pub(super) struct UnfinishedSection<'a>(&'a [Guard]);
 
 impl<'a> UnfinishedSection<'a> {
-    pub(super) fn new(guard: &'a Guard) -> Self {
+    /// `guards` must not be empty.
+    pub(super) fn new(guards: &'a [Guard]) -> Self {
         // Set up the thread-local that later tells `drop` whether the thread is ending.
         ending::detect_thread_end();
-        Self(guard)
+        Self(guards)
     }
 
-    /// Consumes this value without logging. Call this if the section has returned, or if the reason
-    /// why it stopped is logged elsewhere, as the loss of a lock is.
+    /// Call this if the section has returned. Its locks are then released at once.
     pub(super) fn disarm(self) {
         mem::forget(self);
     }
 
+    /// Call this if the section is dropped for a reason that is logged elsewhere, as the loss of a
+    /// lock is.
+    pub(super) fn keep_reserved(self) {
+        self.keep_locks();
+        self.disarm();
+    }
+
+    /// A write of the dropped section may still be under way, so no other holder may start before
+    /// the time that the section has reserved is over (S17).
+    fn keep_locks(&self) {
+        let leases = self.0.iter().map(Guard::lease_state);
+        for lease in leases.filter(|lease| !lease.masters().is_forked()) {
+            lease.keep_reserved();
+        }
+    }
+
     /// Counts and logs a section that a shutdown or a drain has stopped.
-    pub(super) fn report_shutdown(self) {
-        let activity = self.0.lease_state().claim().coordinator.activity();
+    pub(super) fn report_shutdown(&self) {
+        let activity = self.0[0].lease_state().claim().coordinator.activity();
         activity.stopped.fetch_add(1, Ordering::SeqCst);
         log!(
             WARN,
-            resource = as_text(self.0.resource()),
+            resource = as_text(self.0[0].resource()),
             "a shutdown stopped a section halfway; to let it finish, drain for long enough"
         );
-        self.disarm();
     }
 }
 
 impl Drop for UnfinishedSection<'_> {
     fn drop(&mut self) {
-        let lease = self.0.lease_state();
+        self.keep_locks();
+        let lease = self.0[0].lease_state();
         // Log nothing in a forked child process. The child has only dropped the future that it
         // inherited, and the section keeps running in the parent process.
         if lease.masters().is_forked() {

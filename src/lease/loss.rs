@@ -111,7 +111,8 @@ pub(super) fn describe(
         ),
         (LossReason::Expired, None, _) => (
             "locks were lost because they were not extended in time",
-            "its lease ran out, because it was not extended in time; use `run` or `auto_extend`"
+            "its lease ran out, because it was not extended in time; remove `ttl` from the \
+             request, or add `auto_extend`"
                 .to_owned(),
         ),
         (LossReason::MaxHold, _, _) => (

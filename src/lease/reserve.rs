@@ -19,7 +19,13 @@ pub(crate) async fn reserve(
     leases: &[Arc<LeaseState>],
     wanted: Duration,
 ) -> Result<(), LeaseTooShort> {
-    let ensure = || leases.iter().try_for_each(|lease| lease.ensure(wanted));
+    let ensure = || {
+        leases.iter().try_for_each(|lease| lease.ensure(wanted))?;
+        for lease in leases {
+            lease.record_reservation(wanted);
+        }
+        Ok(())
+    };
     if ensure().is_ok() {
         return Ok(());
     }

@@ -68,6 +68,8 @@ struct Status {
     /// The holder has called `reserve`, and waits for an extension. Cleared when the lease is
     /// renewed.
     wants_extension: bool,
+    /// The end of the time for which the holder has called `reserve`.
+    reserved_until: Moment,
     /// The replies to the extensions since the lease was last renewed.
     extension_log: Option<Box<ExtensionLog>>,
     /// The token of `Guard::lost_token`, once somebody has asked for it. `end` cancels the token.
@@ -88,6 +90,7 @@ impl LeaseState {
                 lease,
                 loss: None,
                 wants_extension: false,
+                reserved_until: Moment::default(),
                 extension_log: None,
                 cancel_on_end: None,
             }),
@@ -260,6 +263,23 @@ impl LeaseState {
         true
     }
 
+    /// Notes that the holder has been promised this much time for its next step.
+    pub(super) fn record_reservation(&self, reserved: Duration) {
+        let end = self.now().after(reserved);
+        let mut status = self.status();
+        status.reserved_until = status.reserved_until.max(end);
+    }
+
+    /// Makes the release leave the key in place until the reserved time is over (S17). Does nothing
+    /// if the lock is lost.
+    pub(crate) fn keep_reserved(&self) {
+        let status = self.status();
+        let end = status.reserved_until.min(status.lease.deadline());
+        drop(status);
+        let drift = self.masters().settings.drift;
+        self.with_record(|record, now| record.hold_until(end, drift, now));
+    }
+
     /// Whether the holder has called `reserve`, and still waits for the extension.
     pub(super) fn wants_extension(&self) -> bool {
         self.status().wants_extension
@@ -386,6 +406,7 @@ impl LeaseState {
         self.end(LossReason::Released);
         let mut release = self.claim.release();
         release.set_observer(self.clone());
+        release.delay_exit();
         release
     }
 
@@ -400,6 +421,7 @@ impl LeaseState {
         self.end(LossReason::Released);
         if let Some(mut release) = self.claim.release_once() {
             release.set_observer(self.clone());
+            release.delay_exit();
         }
     }
 

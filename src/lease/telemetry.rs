@@ -22,10 +22,33 @@ use crate::runtime::log::SpanSlot;
 use crate::runtime::mutex::lock;
 use crate::runtime::rounded::Rounded;
 use crate::runtime::scheduler::{Timer, new_timer_id};
-use crate::settings::timing::{LONG_HOLD, SUSPENSION_POLL};
+use crate::settings::timing::{LONG_HOLD, SUSPENSION_POLL, VERY_LONG_HOLD};
 
 /// The message of the warning about a lost lock.
 const LOST: &str = "a lock was lost";
+
+/// A warning about a lock that is still held after some time.
+struct LongHold {
+    after: Duration,
+    message: &'static str,
+    /// The text that follows the count, if many such warnings are logged as one line.
+    summary: &'static str,
+}
+
+/// Each lock gets each of these warnings at most once, in this order.
+const LONG_HOLDS: [LongHold; 2] = [
+    LongHold {
+        after: LONG_HOLD,
+        message: "a lock has been held for a minute",
+        summary: "locks have been held for a minute",
+    },
+    LongHold {
+        after: VERY_LONG_HOLD,
+        message: "a lock has been held for an hour; if its holder can hang, set `heartbeat` or \
+                  `max_hold`",
+        summary: "locks have been held for an hour",
+    },
+];
 
 /// What the log and the metrics need to know about one lock. The phases make sure that the lock's
 /// end is counted exactly once.
@@ -54,8 +77,9 @@ enum Phase {
         since: Option<Moment>,
         /// The holder may let the lock expire.
         may_expire: bool,
-        /// The timer for the warning about a long hold. The field stays set after the timer has
-        /// fired, so that each lock gets only one warning.
+        /// How many of the [`LONG_HOLDS`] have been logged.
+        long_holds: u8,
+        /// The timer for the next of those warnings.
         long_hold_timer: Option<Timer>,
         /// Counts the lock in the gauge of held locks, until this value is dropped.
         #[cfg(feature = "metrics")]
@@ -80,6 +104,7 @@ impl HoldTelemetry {
             phase: Mutex::new(Phase::Held {
                 since: None,
                 may_expire: false,
+                long_holds: 0,
                 long_hold_timer: None,
                 #[cfg(feature = "metrics")]
                 _held_gauge: metrics::GaugeGuard::held(),
@@ -93,21 +118,38 @@ impl HoldTelemetry {
         self.section_span.get_or_init(|| span.clone());
     }
 
-    /// Sets the timer for the warning about a long hold. Does nothing if the lease `current` ends
+    /// Sets the timer for the next warning about a long hold. Does nothing if the lease `current` ends
     /// before the warning is due, so that short locks don't pay for a timer. Each renewal calls
     /// this again.
     pub(super) fn schedule_long_hold_warning(&self, lease: &Arc<LeaseState>, current: Lease) {
         if let Phase::Held {
             since: Some(since),
+            long_holds,
             long_hold_timer: long_hold_timer @ None,
             ..
         } = &mut *lock(&self.phase)
-            && since.after(LONG_HOLD) < current.deadline()
+            && let Some(next) = LONG_HOLDS.get(usize::from(*long_holds))
+            && since.after(next.after) < current.deadline()
         {
-            let timer = *long_hold_timer.insert((since.after(LONG_HOLD), new_timer_id()));
+            let timer = *long_hold_timer.insert((since.after(next.after), new_timer_id()));
             let warning = Arc::new(LongHoldWarning(lease.clone()));
             lease.claim.set_timer(timer, warning.into());
         }
+    }
+
+    /// Notes that the timer for a long hold has fired, and returns the warning that is due.
+    fn take_long_hold(&self) -> Option<&'static LongHold> {
+        let Phase::Held {
+            long_holds,
+            long_hold_timer,
+            ..
+        } = &mut *lock(&self.phase)
+        else {
+            return None;
+        };
+        *long_hold_timer = None;
+        *long_holds += 1;
+        LONG_HOLDS.get(usize::from(*long_holds - 1))
     }
 
     /// Records that the lease has ended, and cancels the warning about a long hold. A loss is
@@ -306,9 +348,12 @@ struct LongHoldWarning(Arc<LeaseState>);
 impl Wake for LongHoldWarning {
     fn wake(self: Arc<Self>) {
         let Self(lease) = &*self;
-        if !lease.remaining().is_zero() {
-            let kind = IncidentKind::Other("locks have been held for a minute");
-            warn(lease, kind, "a lock has been held for a minute", None);
+        let telemetry = &lease.telemetry;
+        if !lease.remaining().is_zero()
+            && let Some(due) = telemetry.take_long_hold()
+        {
+            warn(lease, IncidentKind::Other(due.summary), due.message, None);
+            telemetry.schedule_long_hold_warning(lease, lease.lease());
         }
     }
 }

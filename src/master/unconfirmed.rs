@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::{Action, Command, LateReplies, Master};
 use crate::core::{MasterSet, Ttl};
 use crate::format::token::Token;
+use crate::runtime::exit::ExitDelay;
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 
@@ -49,6 +50,8 @@ pub(crate) struct UnconfirmedRelease {
     pub(crate) late_replies: Option<(usize, LateReplies)>,
     /// The master's number, and the set to add it to on confirmation. Set if a shutdown waits.
     pub(crate) awaited: Option<(usize, Confirmations)>,
+    /// Set if the release is that of a dropped guard.
+    pub(crate) _exit_delay: Option<ExitDelay>,
 }
 
 impl UnconfirmedRelease {
@@ -67,6 +70,7 @@ impl UnconfirmedRelease {
             kill_first: None,
             late_replies: None,
             awaited: None,
+            _exit_delay: None,
         }
     }
 

@@ -63,7 +63,7 @@ impl Election {
     ///
     /// On masters that can fail over, [`survive_failover`](crate::Builder::survive_failover) makes
     /// the lock's keys outlive the TTL, so that a dead leader blocks for longer. That option is on
-    /// by default, but setting a TTL, here or on the builder, turns the default off. To have both,
+    /// by default, but setting a TTL here turns the default off. To have both, set the TTL or
     /// call `survive_failover(true)` on the builder.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request = self.request.ttl(ttl);

@@ -15,6 +15,7 @@ use crate::master::{Action, Command, Confirmations, LateReplies, UnconfirmedRele
 use crate::round::claim::{Claim, Sent};
 use crate::round::replies::Replies;
 use crate::round::{VoteCounter, run};
+use crate::runtime::exit::ExitDelay;
 use crate::runtime::receipt::Receipts;
 use crate::settings::timing::RELEASE_GRACE;
 
@@ -148,6 +149,8 @@ struct ReleaseState {
     observer: Option<Arc<dyn ReleaseObserver>>,
     /// Whether the masters that have not replied get the command again after it is dropped.
     is_final: bool,
+    /// Whether the exit of the process waits briefly for the release, because no caller does.
+    delays_exit: bool,
 }
 
 /// Gets the replies to a release when no more are awaited.
@@ -194,6 +197,7 @@ impl Release {
             late: replies.late(),
             observer: None,
             is_final: false,
+            delays_exit: false,
         };
         Self { replies, state }
     }
@@ -207,6 +211,12 @@ impl Release {
 
     pub(crate) fn set_observer(&mut self, observer: Arc<dyn ReleaseObserver>) {
         self.state.observer = Some(observer);
+    }
+
+    /// Has the exit of the process wait briefly for this release, unless it is
+    /// [awaited](Self::confirm) (S17).
+    pub(crate) fn delay_exit(&mut self) {
+        self.state.delays_exit = true;
     }
 
     pub(crate) fn replies(&self) -> &Replies {
@@ -245,6 +255,7 @@ impl Release {
             let is_wanted = |master| unconfirmed.contains(master);
             self.replies.await_replies(grace, is_wanted).await;
         }
+        self.state.delays_exit = false;
         verdict
     }
 }
@@ -279,6 +290,7 @@ impl Drop for Release {
             replies: replies.take(),
             state: state.clone(),
             _counted: state.own.background.unsettled.subscribe(),
+            _exit_delay: state.delays_exit.then(ExitDelay::for_quorum),
         };
         let runtime = state.coordinator.background_runtime(&state.own);
         runtime.spawn(async move { rest.settle().await });
@@ -291,6 +303,7 @@ struct Unsettled {
     replies: Replies,
     state: ReleaseState,
     _counted: watch::Receiver<()>,
+    _exit_delay: Option<ExitDelay>,
 }
 
 impl Unsettled {
@@ -368,6 +381,7 @@ impl ReleaseState {
                 .then_some(master)
                 .zip(self.late.clone()),
             awaited: confirmations.clone().map(|all| (master, all)),
+            _exit_delay: self.delays_exit.then(ExitDelay::for_any_master),
             ..UnconfirmedRelease::of(&self.command, self.pending.key_life)
         };
         let is_one_set = Arc::ptr_eq(&self.own, &background);
@@ -393,7 +407,9 @@ impl ReleaseState {
         let quorum = masters.settings.quorum;
         let mut unconfirmed = masters.background.unconfirmed.subscribe();
         let runtime = self.coordinator.background_runtime(masters);
+        let exit_delay = self.delays_exit.then(ExitDelay::for_quorum);
         runtime.spawn(async move {
+            let _exit_delay = exit_delay;
             let mut free = kept.subscribe();
             tokio::select! {
                 biased;

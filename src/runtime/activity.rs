@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::runtime::incident::IncidentLog;
+use crate::runtime::sections;
 
 /// The live requests and guards of one `Redlock` and its clones in one process, and the state of
 /// its shutdown.
@@ -14,12 +15,12 @@ use crate::runtime::incident::IncidentLog;
 pub(crate) struct Activity {
     /// Each pending request and each guard holds a token of this tracker.
     pub(crate) users: TaskTracker,
-    /// Cancelled when no more locks may be granted.
+    /// Cancelled when no more locks may be granted, except to the running sections of a drain.
     pub(crate) closing: CancellationToken,
     /// Cancelled when the running *sections*, the user's code under a lock, must be dropped. A
     /// shutdown cancels this token at once, and a drain does so shortly before its time limit.
     pub(crate) stopping: CancellationToken,
-    /// How many sections were dropped because `stopping` was cancelled.
+    /// How many sections were dropped, or were refused a lock, because `stopping` was cancelled.
     pub(crate) stopped: AtomicUsize,
     /// How many sections were dropped because their runtime ended.
     pub(crate) abandoned: AtomicUsize,
@@ -38,6 +39,15 @@ impl Activity {
             activity.close();
         }
         activity
+    }
+
+    /// Completes when the request that polls this future must be refused. A drain lets sections
+    /// finish, so a request inside a section is refused only when the sections are stopped.
+    pub(crate) async fn until_refused(&self) {
+        self.closing.cancelled().await;
+        if sections::is_inside(self) {
+            self.stopping.cancelled().await;
+        }
     }
 
     /// Stops the granting of locks.

@@ -23,6 +23,7 @@ pub(crate) mod background;
 pub(crate) mod clock;
 pub(crate) mod crowd;
 pub(crate) mod ending;
+pub(crate) mod exit;
 pub(crate) mod flush;
 pub(crate) mod gate;
 pub(crate) mod incident;
@@ -37,6 +38,7 @@ pub(crate) mod receipt;
 pub(crate) mod recent;
 pub(crate) mod rounded;
 pub(crate) mod scheduler;
+pub(crate) mod sections;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod simulation;

@@ -13,7 +13,7 @@ use crate::core::{
     Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quarantine, Quorum, Terms, Ttl,
 };
 use crate::settings::shared::ConfiguredMaster;
-use crate::settings::timing::{DEFAULT_MAX_HOLD, DEFAULT_TTL, DEFAULT_WAIT, SHORT_TIMEOUT};
+use crate::settings::timing::{DEFAULT_TTL, DEFAULT_WAIT, SHORT_TIMEOUT};
 
 /// What all requests of one coordinator have in common.
 #[derive(Clone, Debug)]
@@ -22,7 +22,8 @@ pub(crate) struct Settings {
     pub(crate) drift: Drift,
     pub(crate) min_validity: Duration,
     pub(crate) ttl: Duration,
-    pub(crate) survive_failover: SurviveFailover,
+    /// `None` is the default, which depends on the request.
+    pub(crate) survive_failover: Option<bool>,
     pub(crate) longest_overlap: LongestOverlap,
     pub(crate) restart_quarantine: bool,
     pub(crate) max_pause: Option<Duration>,
@@ -48,14 +49,14 @@ impl Default for Settings {
             drift: Drift::default(),
             min_validity: Duration::ZERO,
             ttl: DEFAULT_TTL,
-            survive_failover: SurviveFailover::default(),
+            survive_failover: None,
             longest_overlap: LongestOverlap::default(),
             restart_quarantine: true,
             max_pause: None,
             max_ttl: None,
             wait: None,
             retry: Retry::default(),
-            max_hold: DEFAULT_MAX_HOLD,
+            max_hold: Duration::MAX,
             master_timeout: None,
             key_prefix: Vec::new(),
             owner: None,
@@ -143,21 +144,6 @@ pub(crate) enum LongTtl {
     Configured(Duration),
     /// The builder's `max_ttl`.
     Max(Duration),
-}
-
-/// Whether the keys of auto-extended locks outlive their lease on masters that can fail over (S22).
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct SurviveFailover {
-    pub(crate) chosen: Option<bool>,
-    /// Whether the user has set a TTL. That limits how long a crashed holder may block others, so
-    /// by default keys then don't outlive it.
-    pub(crate) is_ttl_set: bool,
-}
-
-impl SurviveFailover {
-    pub(crate) fn is_on(self) -> bool {
-        self.chosen.unwrap_or(!self.is_ttl_set)
-    }
 }
 
 /// The longest overlap of any master: how long an old primary may keep granting locks after a

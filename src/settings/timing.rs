@@ -145,8 +145,6 @@ pub(crate) const LOGIN_MAX_RETRY: Duration = secs(1);
 
 // Held locks
 
-pub(crate) const DEFAULT_MAX_HOLD: Duration = secs(3600);
-
 /// The shortest heartbeat timeout that a request may set. An extension must be able to start within
 /// that timeout, even on a busy machine.
 pub(crate) const SHORTEST_HEARTBEAT: Duration = SCHEDULING_DELAY;
@@ -175,6 +173,9 @@ pub(crate) const SUSPENSION_POLL: Duration = secs(1);
 /// A lock that is held for this long is logged. The message and the alert rule name the same time.
 pub(crate) const LONG_HOLD: Duration = secs(60);
 
+/// A lock that is held for this long is logged once more.
+pub(crate) const VERY_LONG_HOLD: Duration = secs(3600);
+
 /// A draining shutdown cancels the critical sections that still run this long before its limit, to
 /// leave time for releasing their locks.
 pub(crate) fn drain_reserve(limit: Duration) -> Duration {
@@ -193,6 +194,9 @@ pub(crate) const REPORT_TIMEOUT: Duration = secs(1);
 /// A thread of the library that needs this long for a moment's work counts as stuck. Neither the end
 /// of a call nor the exit of the process waits for it any longer.
 pub(crate) const STUCK_THREAD: Duration = ms(100);
+
+/// The exit of the process waits this long at most until the locks of dropped guards are free.
+pub(crate) const RELEASE_AT_EXIT: Duration = secs(1);
 
 /// How often such a wait looks at the queue.
 pub(crate) const FLUSH_POLL: Duration = ms(1);

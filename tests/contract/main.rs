@@ -12,12 +12,15 @@
 extern crate redquorum_test_support as support;
 
 mod cancellation;
+mod drain;
 mod error_cause;
 mod extreme_values;
 mod fail_if_busy;
 mod harness;
+mod holding;
 mod leaks;
 mod max_outage;
+mod reserved;
 mod slow_master;
 mod wait_limit;
 mod waiting_cost;

@@ -13,6 +13,7 @@ mod helpers;
 mod hung_name_server;
 mod log_at_exit;
 mod logging_and_metrics;
+mod release_at_exit;
 mod system_limits;
 
 use helpers::{fault, holder, recorder, stderr};

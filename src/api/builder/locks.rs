@@ -89,25 +89,16 @@ impl Builder {
         self
     }
 
-    /// Sets the time to live (TTL) of a lock whose request sets none. The default is 10 s. The TTL
-    /// should be several times the longest pause that you expect of the process, the network or a
-    /// master.
+    /// Sets the time to live (TTL) of a lock whose request sets none. The default is 10 s. Such a
+    /// lock is extended for as long as it is held, so this TTL does not limit your work. It is how
+    /// long a crashed holder blocks others, and how long a server that has just started grants no
+    /// locks. To make a guard expire, set a [TTL on its request](crate::Request::ttl).
     ///
-    /// **For "my work may take this long", a new program uses
-    /// [`auto_extend`](crate::Request::auto_extend) with [`max_hold`](Self::max_hold) instead.**
-    /// With a TTL of an hour, a crashed holder blocks others for an hour, and so does a server that
-    /// has just started. A long TTL is right for a [port](crate::guide::migrating) of a lock that
-    /// has one, and for a lock that must outlast a long outage. [`max_pause`](Self::max_pause) then
-    /// limits the wait after a start, at the risk of a second holder.
-    ///
-    /// Once a TTL is set, [`survive_failover`](Self::survive_failover) is off by default.
-    ///
-    /// The TTL should be at least five times the [`master_timeout`](Self::master_timeout), if you
-    /// set one. For a lock that is not auto-extended, the TTL must be several times as long as the
-    /// work.
+    /// The TTL should be several times the longest pause that you expect of the process, the
+    /// network or a master, and at least 2 s. It should also be at least five times the
+    /// [`master_timeout`](Self::master_timeout), if you set one.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.settings.ttl = ttl;
-        self.settings.survive_failover.is_ttl_set = true;
         self
     }
 
@@ -116,8 +107,7 @@ impl Builder {
     /// lasts for this time.
     ///
     /// **With an hour, a server that has just started grants no lock for an hour.** Long work needs
-    /// no long TTL: use [`auto_extend`](crate::Request::auto_extend) with
-    /// [`max_hold`](Self::max_hold).
+    /// no long TTL, because a lock is extended by default.
     ///
     /// `max_ttl` must be the same in all clients [if their TTLs
     /// differ](crate::guide::operations#different-ttls).
@@ -127,7 +117,7 @@ impl Builder {
     }
 
     /// Sets for how long locks are extended automatically, unless the request sets its own limit.
-    /// The default is an hour. After the limit, a lock lasts for up to one more TTL. So even with a
+    /// By default there is no limit. After the limit, a lock lasts for up to one more TTL. So even with a
     /// limit of 1 s, a lock lasts for the default TTL of 10 s. See
     /// [`Request::max_hold`](crate::Request::max_hold).
     pub fn max_hold(mut self, longest: Duration) -> Self {
@@ -136,7 +126,7 @@ impl Builder {
     }
 
     /// Sets whether [auto-extended](crate::Request::auto_extend) locks survive a planned failover.
-    /// The default is yes, unless the builder or the request sets a TTL.
+    /// The default is yes, unless the request sets a TTL.
     ///
     /// The keys of such locks then outlive the lease: by 10 s behind Sentinel and in a cluster, and
     /// by 15 s at a fixed address whose server has replicas. **A holder that crashes, or hangs past
@@ -144,7 +134,7 @@ impl Builder {
     /// on the TTL. The setting has no effect on masters that can't fail over, or without the
     /// [quarantine](Self::restart_quarantine).
     pub fn survive_failover(mut self, on: bool) -> Self {
-        self.settings.survive_failover.chosen = Some(on);
+        self.settings.survive_failover = Some(on);
         self
     }
 

@@ -179,6 +179,14 @@ impl LockRecord {
         self.min_hold_until = self.min_hold_from.after(min_hold);
     }
 
+    /// Lengthens the minimum hold, so that the key stays until `end` even on a master whose clock
+    /// runs fast (S17). Does nothing if `end` has passed.
+    pub fn hold_until(&mut self, end: Moment, drift: Drift, now: Moment) {
+        if let Ok(left) = Ttl::new(end.since(now)) {
+            self.min_hold_until = self.min_hold_until.max(end.after(drift.of(left)));
+        }
+    }
+
     /// Makes later calls of `set_min_hold` count from `now`, instead of from the request.
     pub fn restart_min_hold(&mut self, now: Moment) {
         self.min_hold_from = now;

@@ -292,6 +292,12 @@ impl MemoryServer {
             let ends = ends.unwrap_or(now + Duration::from_secs(1 << 32));
             shares.insert(token.to_owned(), before.unwrap_or(ends).max(ends));
         }
+        if let Action::KeepFor(hold) = command.action
+            && let Some(before) = before
+        {
+            let ends = now.checked_add(hold.as_duration());
+            shares.insert(token.to_owned(), ends.unwrap_or(before));
+        }
         let last = shares.values().max().copied();
         match last {
             None => self.keys.remove(&*command.key),

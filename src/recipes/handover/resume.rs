@@ -104,7 +104,7 @@ impl Kind for Resume {
         // cancelled once it has begun to replace the ticket with its own token, because that uses
         // up the ticket.
         let drained = async {
-            request.coordinator.activity().closing.cancelled().await;
+            request.coordinator.activity().until_refused().await;
             let _ = resumer
                 .drain_must_wait
                 .subscribe()

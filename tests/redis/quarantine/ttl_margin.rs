@@ -28,9 +28,13 @@ async fn s22_only_keys_of_auto_extended_locks_on_a_master_with_replicas_outlive_
     fleet[2].follow(&fleet[0]).await;
     for (server, overlap) in [(&fleet[0], OVERLAP), (&fleet[1], Duration::ZERO)] {
         let redlock = connect(Redlock::builder().masters([server.url()])).await;
+        let with_builder_ttl = Redlock::builder().masters([server.url()]).ttl(DEFAULT_TTL);
+        let with_builder_ttl = connect(with_builder_ttl).await;
         let extended = || redlock.lock("a").auto_extend();
         for (request, margin) in [
-            (redlock.lock("a"), Duration::ZERO),
+            (redlock.lock("a"), overlap),
+            (with_builder_ttl.lock("a"), overlap),
+            (redlock.lock("a").ttl(DEFAULT_TTL), Duration::ZERO),
             (extended().survive_failover(false), Duration::ZERO),
             (extended().survive_failover(true).ttl(DEFAULT_TTL), overlap),
         ] {

@@ -9,6 +9,7 @@ mod extension;
 mod fail_if_busy;
 mod failover;
 mod fencing;
+mod holding;
 mod host_faults;
 mod listing;
 mod loss;

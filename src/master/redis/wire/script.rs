@@ -32,6 +32,7 @@ scripts! {
     RELEASE: "release";
     RELEASE_AND_WAKE: "format/base", "format/queue", "wake", "release_and_wake";
     RELEASE_SHARED: "format/base", "format/lock", "format/queue", "wake", "shared/release";
+    KEEP_SHARED: "format/base", "format/lock", "shared/clock", "shared/keep";
     RELEASE_PERMIT: "format/base", "format/queue", "wake", "permit/offer", "permit/release";
     BATCH: "batch";
     TAKE_EACH_FENCED: "each/begin", "take_fenced", "each/end";
@@ -74,6 +75,7 @@ pub(crate) fn for_command(command: &Command) -> Option<&'static LuaScript> {
         }
         (Action::ReleaseAndWake(_), false) => &RELEASE_AND_WAKE,
         (Action::Release | Action::ReleaseAndWake(_), true) => &RELEASE_SHARED,
+        (Action::KeepFor(_), true) => &KEEP_SHARED,
         (Action::KeepFor(_) | Action::Swap(..), _) => &SWAP,
         (Action::Join(join, _), _) if join.order.is_some() => &FAIR_JOIN,
         (Action::Join(..), _) => &JOIN,

@@ -1,0 +1,64 @@
+//! A program that ends right after dropping a guard leaves its lock free (S17).
+
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+
+use crate::support::fleet::Fleet;
+use crate::support::kind::{DAY, Kind};
+use crate::support::proxy::Flow;
+use crate::support::wait::{LIMIT, eventually, finished};
+use crate::support::{self, client, process};
+
+const KINDS: [Kind; 4] = [Kind::Plain, Kind::Shared, Kind::OneOf, Kind::LockAll];
+
+/// Does what `#[tokio::main]` does with a `main` that returns while it holds a guard.
+fn hold_and_exit(urls: Vec<String>, kind: Kind, is_multi_thread: bool) -> ! {
+    let mut builder = match is_multi_thread {
+        true => Builder::new_multi_thread(),
+        false => Builder::new_current_thread(),
+    };
+    builder.enable_all().build().unwrap().block_on(async {
+        let redlock = client::connect(support::builder().masters(urls).ttl(DAY)).await;
+        let _held = kind.call(&redlock, "a").acquire(LIMIT).await.unwrap();
+    });
+    std::process::exit(0)
+}
+
+#[test]
+fn s17_a_guard_that_is_dropped_as_main_returns_is_released() {
+    if let Some((urls, kind, is_multi_thread)) = process::argument::<(_, usize, _)>() {
+        hold_and_exit(urls, KINDS[kind], is_multi_thread);
+    }
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        for (masters, each_way) in [(1, 0), (3, 0), (3, 20)] {
+            let fleet = Fleet::start(masters).await;
+            let proxies = fleet.proxies().await;
+            let mut urls = fleet.urls();
+            if each_way > 0 {
+                let delay = Duration::from_millis(each_way);
+                proxies
+                    .iter()
+                    .for_each(|each| each.both(Flow::Delay(delay)));
+                urls = proxies.iter().map(|proxy| proxy.url()).collect();
+            }
+            for run in 0..16 {
+                let kind = run % KINDS.len();
+                let mut program = process::this_test(&(&urls, kind, run % 8 < 4));
+                let output = finished(program.kill_on_drop(true).output()).await.unwrap();
+                assert!(output.status.success(), "{output:?}");
+                let key = KINDS[kind].key("a");
+                let is_free = async || {
+                    let mut having = 0;
+                    for server in fleet.iter() {
+                        having += server.ask::<usize>(&format!("EXISTS {key}")).await;
+                    }
+                    having <= masters / 2
+                };
+                eventually(&format!("run {run} has released its lock"), is_free).await;
+                fleet.run("FLUSHDB").await;
+            }
+        }
+    });
+}
