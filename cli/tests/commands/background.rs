@@ -115,6 +115,7 @@ async fn the_watchdog_ends_them_if_the_command_is_killed_or_frozen() {
         let worker = announced(&host).await;
         run.signal(signal);
         eventually("the worker ends", async || !is_running(worker)).await;
+        // The lease has a moment left, in which the library may still extend it.
         run.signal(Signal::CONT);
         assert_eq!(run.status().await, status);
     }
