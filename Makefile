@@ -92,7 +92,7 @@ mutants: ## Run mutation tests on the pure core
 
 # Tested together, the two packages share their compiled dependencies.
 TEST_COMPAT = scripts/test-matching $(UNOPTIMISED) -p redquorum-compat -p redquorum-benches --lib --test compat --
-interop: ## Run the tests against released versions and other libraries on the same masters
+interop: ## Run the tests against the last release and other libraries on the same masters
 	scripts/build-released
 	@scripts/need redis-server python3-venv
 	python3 -m venv target/python

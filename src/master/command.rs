@@ -8,6 +8,7 @@ use crate::core::Ttl;
 use crate::format::key;
 use crate::format::swap::Swap;
 use crate::format::token::{ClientName, Token};
+use crate::format::value::Value;
 use crate::master::queue::{Join, Score};
 use crate::master::redis::Encoded;
 
@@ -73,7 +74,8 @@ pub(crate) enum Action {
         voting_on: Ttl,
     },
     /// Like `Take`, but puts a holder's missing key back, and is allowed in quarantine. The reply
-    /// is not a vote; only the reply to the extension that follows is (S9).
+    /// is not a vote; only the reply to the extension that follows is (S9). Markers are written this
+    /// way too.
     Restore(Ttl),
     /// Delete the key if its value is the token.
     Release,
@@ -197,6 +199,12 @@ impl Command {
             server,
             encoded: Encoded::default(),
         })
+    }
+
+    /// Whether this command records a run that counts, which a full server must accept too.
+    pub(crate) fn sets_committed_marker(&self) -> bool {
+        matches!(self.action, Action::Restore(_))
+            && Value::is_committed(self.token.as_str().as_bytes())
     }
 
     pub(crate) fn wants_margin(&self) -> bool {

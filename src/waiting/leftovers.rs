@@ -5,25 +5,31 @@
 //! next attempt (S7), but not if the release was lost or rejected and awaits its retry. If every
 //! requester then gave up, nobody would do the work.
 //!
-//! So after a fault, a request believes a refusal only if reads before and after that refusal show
-//! none of its own tokens. Those reads can miss a silent master, so such a request gives way to
-//! rivals' tokens only if one of its keys has a holder on a quorum. A request without a fault may give
-//! way to a rival's leftover, because that rival goes on.
+//! In a tie, each request's key is in the way of the others, although none has the lock.
+//!
+//! So a request that may have put a key on a master reads its keys before it gives up. It stops
+//! reading as soon as a quorum shows a holder. Without a holder, it gives way only to a rival's token
+//! that it has seen *after* its own keys were gone. That rival still has a key then, and so can't give
+//! way to this request in turn. A request that can't be sure that its keys are gone, as after a fault,
+//! gives way only to a holder.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::timeout;
 
 use super::progress::WaitProgress;
-use super::verdict::{Doubt, Evidence, Verdict, judge, report_as_away};
+use super::verdict::{Doubt, Evidence, Verdict, judge, refusers_as_leftovers, report_as_away};
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, fnv1a};
 use crate::error::LockError;
+use crate::format::permits;
 use crate::master::Fault;
 use crate::master::read::{Content, Query};
 use crate::round::claim::Claim;
-use crate::round::read::Reading;
+use crate::round::read::{self, Reading, View};
 
 /// How many of its latest tokens a request remembers: those of a quarter of an hour of retries.
 const REMEMBERED_TOKENS: usize = 16_384;
@@ -32,6 +38,10 @@ const REMEMBERED_TOKENS: usize = 16_384;
 #[derive(Default)]
 pub(super) struct SentTokens {
     keys: BTreeSet<Arc<[u8]>>,
+    /// Those of the keys whose latest attempt lacked a quorum of grants.
+    refused_keys: BTreeSet<Arc<[u8]>>,
+    /// The masters that may have granted such an attempt, until a read shows that its key is gone.
+    grantors: MasterSet,
     token_hashes: VecDeque<u64>,
     /// How many of the tokens belong to the latest try.
     sent_in_try: usize,
@@ -62,12 +72,34 @@ impl SentTokens {
         self.token_hashes.push_back(hash(claim.token().as_str()));
         self.sent_in_try += 1;
         self.keys.insert(claim.key.clone());
+        self.refused_keys.remove(&claim.key);
+    }
+
+    fn record_refused(&mut self, claim: &mut Claim) {
+        let key = claim.key.clone();
+        let takes = claim.takes();
+        takes.read();
+        // With a quorum of grants, the cause was a later step, such as a reader's look at the queue.
+        if takes
+            .masters()
+            .settings
+            .quorum
+            .is_met_by(takes.agreed().len())
+        {
+            return;
+        }
+        self.refused_keys.insert(key);
+        self.grantors = self.grantors.union(takes.may_have_agreed());
+        self.has_had_fault |= !takes.awaited().is_empty();
+        if self.doubt == Doubt::None && !self.grantors.is_empty() {
+            self.doubt = Doubt::Granted;
+        }
     }
 
     /// A fault that lasts, such as one dead master, does not undo a check. The request would
     /// otherwise never believe a refusal.
     fn record_doubt(&mut self) {
-        if self.doubt == Doubt::None {
+        if self.doubt != Doubt::Checked {
             self.doubt = Doubt::Unchecked;
         }
     }
@@ -78,6 +110,13 @@ impl WaitProgress {
     pub(crate) fn record_sent(&self, claim: &Claim) {
         if self.limits.fails_if_busy() {
             self.with_sent_tokens(|sent| sent.record_sent(claim));
+        }
+    }
+
+    /// Records an attempt that has failed, before its key is released.
+    pub(super) fn record_refused(&self, claim: &mut Claim) {
+        if self.limits.fails_if_busy() {
+            self.with_sent_tokens(|sent| sent.record_refused(claim));
         }
     }
 
@@ -111,86 +150,179 @@ fn hash(token: &str) -> u64 {
 pub(super) async fn verdict(refused: &mut LockError, progress: &WaitProgress) -> Verdict {
     let patience = progress.limits.patience;
     let doubt = progress.with_sent_tokens(|sent| sent.doubt);
-    let faults = match judge(refused, Evidence::GivingUp(doubt), patience) {
-        Verdict::Ask(_) => find_own_tokens(progress).await,
+    let (evidence, mut faults) = match judge(refused, Evidence::GivingUp(doubt), patience) {
+        Verdict::Ask(_) => Search::new(progress).find_evidence().await,
         verdict => return verdict,
     };
     progress.with_sent_tokens(|sent| sent.doubt = Doubt::Checked);
-    let evidence = if faults.is_empty() {
-        Evidence::NoOwnToken(doubt)
-    } else {
-        Evidence::MayBeOwnToken
-    };
     let verdict = judge(refused, evidence, patience);
     if verdict == Verdict::Away {
+        if faults.is_empty() {
+            faults = refusers_as_leftovers(refused);
+        }
         report_as_away(refused, faults);
     }
     verdict
 }
 
-/// Reads all keys of the request, and returns the masters that have one of its tokens. Without a
-/// quorum of answers, it also returns the masters that have not answered. After a fault, a rival's
-/// token counts like its own, unless some key has a holder.
-async fn find_own_tokens(progress: &WaitProgress) -> Vec<(usize, Fault)> {
-    let masters = &progress.masters();
-    let keys = progress.with_sent_tokens(|sent| Vec::from_iter(sent.keys.clone()));
-    let after = progress.round_timeout(masters, masters.settings.ttl);
-    let (own, of_earlier_tries) = progress.with_sent_tokens(|sent| {
-        let newest_first = || sent.token_hashes.iter().rev().copied();
-        let earlier = newest_first().skip(sent.sent_in_try);
-        (newest_first().collect(), earlier.collect())
-    });
-    let mut reading = read(masters, &keys, progress).await;
-    // A read does not queue behind lock commands, so it may have overtaken the releases of the latest
-    // try. Those have been sent by now, so a second read shows what has really stayed.
-    if !masters_with(&own, &reading).is_empty()
-        && masters_with(&of_earlier_tries, &reading).is_empty()
-    {
-        reading = read(masters, &keys, progress).await;
+/// Reads all keys of a request, to find out what has refused it.
+struct Search<'a> {
+    progress: &'a WaitProgress,
+    masters: Arc<Masters>,
+    timeout: Duration,
+    doubt: Doubt,
+    keys: Vec<Arc<[u8]>>,
+    refused_keys: BTreeSet<Arc<[u8]>>,
+    /// The hashes of the request's tokens, and of those among them that earlier tries have sent.
+    own: BTreeSet<u64>,
+    of_earlier_tries: BTreeSet<u64>,
+}
+
+impl<'a> Search<'a> {
+    fn new(progress: &'a WaitProgress) -> Self {
+        let masters = progress.masters();
+        let timeout = progress.round_timeout(&masters, masters.settings.ttl);
+        progress.with_sent_tokens(|sent| {
+            let newest_first = || sent.token_hashes.iter().rev().copied();
+            Self {
+                progress,
+                masters,
+                timeout,
+                doubt: sent.doubt,
+                keys: Vec::from_iter(sent.keys.clone()),
+                refused_keys: sent.refused_keys.clone(),
+                own: newest_first().collect(),
+                of_earlier_tries: newest_first().skip(sent.sent_in_try).collect(),
+            }
+        })
     }
-    let answered = reading.masters_with_only(|_| true);
-    let has_had_fault = progress.with_sent_tokens(|sent| sent.has_had_fault);
-    let with_token = if has_had_fault && !has_holder(&reading) {
-        answered.without(reading.masters_with_only(|content| content.shares().is_empty()))
-    } else {
-        masters_with(&own, &reading)
-    };
-    let mut faults = Vec::from_iter(with_token.iter().map(|master| (master, Fault::Leftover)));
-    // An ACL may forbid reads for good. The refusal then has to stand without them.
-    let forbidden = reading.faults.iter();
-    let forbidden = forbidden.filter(|(_, fault)| fault.is_permanent()).count();
-    if !masters
-        .settings
-        .quorum
-        .is_met_by(answered.len() + forbidden)
-    {
-        for master in masters.every().without(answered).iter() {
-            let known = masters.all[master].outage();
-            faults.push((master, known.unwrap_or(Fault::TimedOut { after })));
+
+    /// Also returns the masters that keep the request from deciding, with their faults.
+    async fn find_evidence(&self) -> (Evidence, Vec<(usize, Fault)>) {
+        let mut reading = self.read().await;
+        // A read does not queue behind lock commands, so it may have overtaken the releases of the
+        // latest try. Those have been sent by now, so a second read shows what has really stayed.
+        if !masters_with(&self.own, &reading).is_empty()
+            && masters_with(&self.of_earlier_tries, &reading).is_empty()
+        {
+            reading = self.read().await;
         }
+        if self.shows_holder(&reading) {
+            return (Evidence::Holder, Vec::new());
+        }
+        let (had_grants, has_had_fault) = self.progress.with_sent_tokens(|sent| {
+            let grantors = mem::take(&mut sent.grantors);
+            sent.has_had_fault |= !grantors.without(answered(&reading)).is_empty();
+            (!grantors.is_empty(), sent.has_had_fault)
+        });
+        let mut faults = self.faults(&reading, has_had_fault);
+        // That read may have seen a rival's token on one master before this request's key had left
+        // another. The rival could have seen the reverse.
+        if faults.is_empty() && had_grants && self.doubt != Doubt::Unchecked {
+            reading = self.read().await;
+            faults = self.faults(&reading, has_had_fault);
+        }
+        let evidence = if !faults.is_empty() {
+            Evidence::MayBeOwnToken
+        } else if !self.forget_freed_keys(&reading) {
+            Evidence::NoOwnToken(self.doubt)
+        } else if self.doubt == Doubt::Checked && self.progress.elapsed() >= self.timeout {
+            Evidence::OutOfTime
+        } else {
+            Evidence::RivalsHaveLeft
+        };
+        (evidence, faults)
     }
-    faults
+
+    async fn read(&self) -> Reading<'_> {
+        let query = Query {
+            keys: &self.keys,
+            all_members: true,
+            voting_on: None,
+            timeout: self.timeout,
+        };
+        let mut reading = Reading::new(&self.masters, self.masters.every(), query);
+        let deciding = reading.decide(|reading| self.shows_holder(reading));
+        let _ = timeout(self.timeout, deciding).await;
+        reading
+    }
+
+    /// What the masters have at the keys whose latest attempt was refused.
+    fn refused<'r>(
+        &self,
+        reading: &'r Reading<'_>,
+    ) -> impl Iterator<Item = (&Arc<[u8]>, View<'r>)> {
+        let all = self.keys.iter().zip(reading.views());
+        all.filter(|(key, _)| self.refused_keys.contains(*key))
+    }
+
+    /// Whether holders explain the refusal. One held lock does. Of a semaphore, each permit that was
+    /// refused needs a holder, and after a fault each that the request has tried.
+    fn shows_holder(&self, reading: &Reading<'_>) -> bool {
+        let is_lock_held = |(key, view): (&Arc<[u8]>, View<'_>)| {
+            permits::parse_key(key).is_none() && is_held(&view)
+        };
+        let are_permits_held = || {
+            (self.doubt == Doubt::Granted || self.refused_keys.len() == self.keys.len())
+                && !self.refused_keys.is_empty()
+                && self.refused(reading).all(|(_, view)| is_held(&view))
+        };
+        (self.refused(reading).any(is_lock_held) || are_permits_held())
+            && masters_with(&self.own, reading).is_empty()
+    }
+
+    /// The masters that have one of the request's tokens. After a fault, a rival's token counts like
+    /// its own, unless the keys that were refused have holders. Without a quorum of answers, this also
+    /// returns the masters that have not answered.
+    fn faults(&self, reading: &Reading<'_>, has_had_fault: bool) -> Vec<(usize, Fault)> {
+        let masters = &self.masters;
+        let answered = answered(reading);
+        let is_tied = |(_, view): (_, View<'_>)| !is_held(&view) && !view.tokens.is_empty();
+        let lacks_holder = !reading.views().any(|view| is_held(&view))
+            || self.refused(reading).any(is_tied) && !self.shows_holder(reading);
+        let with_token = if has_had_fault && lacks_holder {
+            answered.without(reading.masters_with_only(|content| content.shares().is_empty()))
+        } else {
+            masters_with(&self.own, reading)
+        };
+        let mut faults = Vec::from_iter(with_token.iter().map(|master| (master, Fault::Leftover)));
+        // An ACL may forbid reads for good. The refusal then has to stand without them.
+        let forbidden = reading.faults.iter();
+        let forbidden = forbidden.filter(|(_, fault)| fault.is_permanent()).count();
+        if !masters
+            .settings
+            .quorum
+            .is_met_by(answered.len() + forbidden)
+        {
+            for master in masters.every().without(answered).iter() {
+                let late = Fault::TimedOut {
+                    after: self.timeout,
+                };
+                faults.push((master, masters.all[master].outage().unwrap_or(late)));
+            }
+        }
+        faults
+    }
+
+    /// Returns whether a key that was refused is free by now, so that another try may get it.
+    fn forget_freed_keys(&self, reading: &Reading<'_>) -> bool {
+        let is_free = |view: &View<'_>| reading.has_quorum() && view.free == view.answers;
+        let freed = self.refused(reading).filter(|(_, view)| is_free(view));
+        let freed = Vec::from_iter(freed.map(|(key, _)| key));
+        self.progress.with_sent_tokens(|sent| {
+            sent.refused_keys.retain(|key| !freed.contains(&key));
+        });
+        !freed.is_empty()
+    }
 }
 
-async fn read<'a>(
-    masters: &'a Masters,
-    keys: &'a [Arc<[u8]>],
-    progress: &WaitProgress,
-) -> Reading<'a> {
-    let query = Query {
-        keys,
-        all_members: true,
-        voting_on: None,
-        timeout: progress.round_timeout(masters, masters.settings.ttl),
-    };
-    let mut reading = Reading::new(masters, masters.every(), query);
-    let _ = timeout(query.timeout, reading.decide(|_| false)).await;
-    reading
+/// Whether a quorum shows the same token, or an application's data rules a quorum out.
+fn is_held(view: &View<'_>) -> bool {
+    matches!(view.verdict(), read::Verdict::Held | read::Verdict::Data)
 }
 
-/// Whether a quorum shows the same token at one of the keys.
-fn has_holder(reading: &Reading<'_>) -> bool {
-    reading.views().any(|view| view.holders().next().is_some())
+fn answered(reading: &Reading<'_>) -> MasterSet {
+    reading.masters_with_only(|_| true)
 }
 
 /// The masters that have shown one of these tokens.
@@ -199,6 +331,5 @@ fn masters_with(token_hashes: &BTreeSet<u64>, reading: &Reading<'_>) -> MasterSe
         let mut shares = content.shares().iter();
         !shares.any(|share| token_hashes.contains(&hash(&share.token)))
     };
-    let answered = reading.masters_with_only(|_| true);
-    answered.without(reading.masters_with_only(is_clean))
+    answered(reading).without(reading.masters_with_only(is_clean))
 }

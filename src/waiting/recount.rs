@@ -27,6 +27,7 @@ pub(crate) async fn classify_refusal(
     {
         progress.record_fault();
     }
+    progress.record_refused(claim);
     refused
 }
 

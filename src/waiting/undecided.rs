@@ -9,9 +9,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Contender;
 use super::progress::WaitProgress;
-use super::verdict::{Evidence, Question, Verdict, judge, report_as_away};
+use super::verdict::{Evidence, Question, Verdict, judge, refusers_as_leftovers, report_as_away};
 use crate::coordinator::Masters;
-use crate::core::{Backoff, Vote, fnv1a};
+use crate::core::{Backoff, fnv1a};
 use crate::error::LockError;
 use crate::error::report::RoundReport;
 use crate::lease::target::Target;
@@ -50,12 +50,8 @@ impl UndecidedRetries {
             progress.record_doubt();
         }
         let verdict = judge(refused, evidence, patience);
-        if let (Verdict::Away, LockError::Taken { report, .. }) = (verdict, &*refused) {
-            let votes = report.masters().iter().enumerate();
-            let refusers = votes.filter(|(_, master)| master.vote == Some(Vote::No));
-            let faults = refusers
-                .map(|(master, _)| (master, Fault::Leftover))
-                .collect();
+        if verdict == Verdict::Away && matches!(refused, LockError::Taken { .. }) {
+            let faults = refusers_as_leftovers(refused);
             report_as_away(refused, faults);
         }
         verdict

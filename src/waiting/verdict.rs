@@ -32,7 +32,8 @@ pub(crate) enum Question {
     Connections,
     /// Has one of the rivals in a split vote won? (`undecided.rs`)
     Rivals,
-    /// Is the request blocked by a key of its own earlier attempts? (`leftovers.rs`)
+    /// Is the request blocked by a key of its own attempts, or of a rival that gives way to such a
+    /// key? (`leftovers.rs`)
     OwnTokens,
 }
 
@@ -59,17 +60,21 @@ pub(super) enum Evidence {
     OutOfTime,
     /// A `fail_if_busy` request has released all its locks, and is about to give up.
     GivingUp(Doubt),
+    /// A read has shown somebody else's token on a quorum.
+    Holder,
     /// A read has shown one of the request's own tokens, or has had too few answers to rule that out.
     /// Or it has shown only a tie, in which the rivals may give way to such a token.
     MayBeOwnToken,
     NoOwnToken(Doubt),
 }
 
-/// Whether a key of the request's own earlier attempts may have caused a refusal.
+/// Whether a key of the request's own attempts may have caused a refusal, its own or a rival's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Doubt {
     #[default]
     None,
+    /// A refused attempt has had a grant, or may have had one, and rivals may give way to that key.
+    Granted,
     /// There was a fault, or a token that no quorum showed.
     Unchecked,
     /// The same, but a read before the latest attempt has shown none of the request's tokens.
@@ -149,6 +154,18 @@ fn may_be_split(refused: &LockError) -> bool {
 
 fn is_unanswered(fault: &Fault) -> bool {
     matches!(fault, Fault::Broken { .. } | Fault::TimedOut { .. })
+}
+
+/// The faults of the masters that have refused an attempt, if their keys have no holder.
+pub(super) fn refusers_as_leftovers(refused: &LockError) -> Vec<(usize, Fault)> {
+    let votes = refused
+        .report()
+        .into_iter()
+        .flat_map(|report| report.masters());
+    let refusers = votes
+        .enumerate()
+        .filter(|(_, master)| master.vote == Some(Vote::No));
+    Vec::from_iter(refusers.map(|(master, _)| (master, Fault::Leftover)))
 }
 
 /// Turns the error into `NoQuorum`, to match the verdict [`Verdict::Away`]. The masters in `faults`

@@ -1,5 +1,5 @@
-//! Compatibility with earlier releases and other libraries, and the manual's ways to port a service.
-//! `make interop` builds the releases, installs the libraries and runs these tests.
+//! Compatibility with the last release and other libraries, and the manual's ways to port a service.
+//! `make interop` builds the release, installs the libraries and runs these tests.
 
 mod frameworks;
 mod other_libraries {

@@ -28,6 +28,7 @@ mod failover;
 mod fencing;
 mod fixture;
 mod foreign;
+mod formats;
 mod health;
 mod listing;
 mod loss;

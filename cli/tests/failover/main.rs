@@ -7,7 +7,7 @@
 //! The set-ups are Sentinel groups, clusters, a moving address and haproxy. CI runs one of each;
 //! haproxy is in `make test-samples`.
 //!
-//! After a switchover, no request or new process may take over 3 s, also beside release 0.1.3. A
+//! After a switchover, no request or new process may take over 3 s, also beside the last release. A
 //! promotion that lost one write must have the full pause, and so must a new primary whose clock is
 //! 30 s ahead (Linux only). With a `max_pause` of 3 s, a request for a free lock may take 6 s.
 //!

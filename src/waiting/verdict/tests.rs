@@ -101,7 +101,12 @@ fn p4_after_a_fault_busy_needs_a_clean_read_before_and_after_the_attempt() {
         ("no no no",      GivingUp(Doubt::Unchecked),   Ask(Question::OwnTokens)),
         ("no no no",      GivingUp(Doubt::Checked),     Ask(Question::OwnTokens)),
         ("yes down down", GivingUp(Doubt::Unchecked),   Away),
+        ("no no no",      GivingUp(Doubt::Granted),     Ask(Question::OwnTokens)),
+        ("no no no",      Holder,                       Busy),
+        ("no no no",      RivalsHaveLeft,               Undecided),
+        ("no no no",      OutOfTime,                    Away),
         ("no no no",      MayBeOwnToken,                Away),
+        ("no no no",      NoOwnToken(Doubt::Granted),   Busy),
         ("no no no",      NoOwnToken(Doubt::Unchecked), Undecided),
         ("no no no",      NoOwnToken(Doubt::Checked),   Busy),
     ];

@@ -1,6 +1,7 @@
 //! Servers that forbid commands. This file has users with few permissions, down to the very line
 //! that docs/servers.md gives.
 
+mod full_server;
 mod queues;
 mod renamed_commands;
 mod scriptless;

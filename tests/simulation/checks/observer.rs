@@ -67,6 +67,7 @@ impl World {
             }
             return;
         }
+        let words = as_set(&words).unwrap_or(words);
         if let Some(key) = key(&words) {
             let is_extension =
                 matches!(&*words, [_, _, keys, _, _, ttl, _] if keys == b"1" && is_number(ttl));
@@ -264,6 +265,16 @@ impl World {
 }
 
 type Words = Vec<Vec<u8>>;
+
+/// The `SET NX` that a call of `set_marker.lua` stands for.
+fn as_set(words: &[Vec<u8>]) -> Option<Words> {
+    let [eval, _, keys, key, value, ttl] = words else {
+        return None;
+    };
+    let set: [&[u8]; 6] = [b"SET", key, value, b"NX", b"PX", ttl];
+    (eval == b"EVAL" && keys == b"1" && value.ends_with(KEPT))
+        .then(|| set.map(<[u8]>::to_vec).into())
+}
 
 /// The commands that one call of `each/` stands for, with their replies.
 fn runs_of_batch<'a>(words: &[Vec<u8>], reply: &'a Reply) -> Option<Vec<(Words, &'a Reply)>> {

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::Simulation;
 use crate::engine::master::Kept;
-use crate::engine::network::Health;
+use crate::engine::network::{Flaw, Health};
 use crate::engine::server::Next;
 
 fn waiting_kinds() -> impl Iterator<Item = Kind> {
@@ -117,6 +117,128 @@ fn a_request_that_has_left_no_key_gives_way_to_a_single_key() {
         let is_busy = answer.as_ref().is_err_and(LockError::is_busy);
         assert!(is_busy, "{kind:?}: {answer:?}");
     }
+}
+
+/// How a client loses touch with a master.
+#[derive(Clone, Copy, Debug)]
+enum Break {
+    /// Its packets arrive when the break is over.
+    Stall,
+    /// Its packets are lost.
+    Cut,
+    /// Its connections are reset, and new ones get no answer.
+    Reset,
+}
+
+impl Break {
+    fn begin(self, sim: &Simulation, client: usize, master: usize) {
+        let world = &sim.world;
+        if matches!(self, Self::Reset) {
+            for connection in world.masters[master].connections() {
+                if world.network().client_of(connection) == client {
+                    world.network().abort(connection);
+                }
+            }
+        }
+        let flaw = match self {
+            Self::Stall => Flaw::HELD,
+            Self::Cut | Self::Reset => Flaw::DEAF,
+        };
+        world.network().set_path(client, master, flaw);
+    }
+}
+
+/// Three clients ask at once, and each wins the masters that are nearest to it. Each loses touch
+/// with those masters `after` so many milliseconds, for `lasts`. Returns how many get the lock.
+fn tie(kind: Kind, masters: usize, fault: Break, after: u64, lasts: u64) -> usize {
+    let mut sim = Simulation::of(masters);
+    let answers = [0, 1, 2].map(|client| {
+        sim.start(client, async move |redlock| {
+            sleep(ms(100)).await;
+            let mut call = kind.call(redlock, "a").auto_extend();
+            call.fail_if_busy = true;
+            call.acquire_or_skip(Wait::Forever).await
+        })
+    });
+    sim.run_until(50);
+    let nearest = || (0..masters).map(|master| (master % 3, master));
+    for (winner, master) in nearest() {
+        for client in 0..3 {
+            let delay = if client == winner { 3 } else { 12 };
+            sim.world.delay(client, master, ms(delay));
+        }
+    }
+    sim.run_until(100 + after);
+    nearest().for_each(|(client, master)| fault.begin(&sim, client, master));
+    sim.run_until(100 + lasts);
+    nearest().for_each(|(client, master)| sim.world.delay(client, master, ms(3)));
+    sim.run_until(lasts + 12_000);
+    let answers = answers.map(|mut answer| answer.try_recv().unwrap());
+    answers.iter().flatten().flatten().count()
+}
+
+#[test]
+fn p4_a_tie_has_a_winner_although_each_request_loses_touch_with_the_masters_that_it_has_won() {
+    let mut failures = Vec::new();
+    for kind in waiting_kinds().filter(|kind| *kind != Kind::Shared) {
+        for fault in [Break::Stall, Break::Cut, Break::Reset] {
+            // The break begins before the grant has arrived, or before the release is sent.
+            for (masters, after, lasts) in [(3, 6, 1_500), (3, 15, 4_000), (5, 6, 300)] {
+                let winners = tie(kind, masters, fault, after, lasts);
+                if winners != 1 {
+                    failures.push(format!("{kind:?} {fault:?} {masters} {after}: {winners}"));
+                }
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+/// A client asks for a held lock, after it has used its path to one of three masters with this flaw
+/// for `known_for` milliseconds. A job is left out, because it also looks for its marker, which a
+/// single master may have (S25).
+fn assert_busy_within_50_ms(flaw: Flaw, known_for: u64) {
+    for kind in waiting_kinds().filter(|kind| !kind.is_once()) {
+        for master in 0..3 {
+            let mut sim = Simulation::of(3);
+            let _held = sim.start(1, async move |redlock| {
+                kind.call(redlock, "a").occupy().await
+            });
+            let mut answer = sim.start(0, async move |redlock| {
+                sleep(ms(100)).await;
+                let until = now() + ms(known_for);
+                while now() < until {
+                    drop(redlock.lock("other").await);
+                    sleep(ms(100)).await;
+                }
+                let mut call = kind.call(redlock, "a");
+                call.fail_if_busy = true;
+                let began = now();
+                (call.acquire(Wait::Forever).await.err(), now() - began)
+            });
+            sim.run_until(90);
+            sim.world.network().set_path(0, master, flaw);
+            sim.run_until(known_for + 1_000);
+            let (error, took) = answer.try_recv().unwrap();
+            let is_busy = error.as_ref().is_some_and(LockError::is_busy);
+            assert!(
+                is_busy && took < ms(50),
+                "{kind:?}, {master}: {error:?} after {took:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_holder_that_a_quorum_shows_is_reported_without_waiting_for_a_master_that_is_late() {
+    assert_busy_within_50_ms(Flaw::HELD, 0);
+    assert_busy_within_50_ms(Flaw::delayed(ms(200)), 0);
+    assert_busy_within_50_ms(Flaw::HELD, 300);
+}
+
+#[test]
+fn a_holder_that_a_quorum_shows_is_reported_without_waiting_for_a_master_that_is_always_slow() {
+    assert_busy_within_50_ms(Flaw::delayed(ms(100)), 2_000);
 }
 
 /// Kills all masters, restarts them after `downtime`, and runs until all waits are over.

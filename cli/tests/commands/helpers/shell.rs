@@ -41,10 +41,10 @@ pub fn preloading(library: &crate::support::preload::Library) -> String {
     format!("env {}", variables.join(" "))
 }
 
-/// The word that runs the command of this release, which `scripts/build-released` builds.
-pub fn released_command(release: &str) -> String {
+/// The word that runs the command of the last release, which `scripts/build-released` builds.
+pub fn released_command() -> String {
     let here = env!("CARGO_MANIFEST_DIR");
-    let path = format!("{here}/../target/debug/command-{release}");
+    let path = format!("{here}/../target/debug/command-released");
     assert!(Path::new(&path).exists(), "run scripts/build-released");
     quoted(path)
 }

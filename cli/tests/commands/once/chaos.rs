@@ -174,8 +174,8 @@ async fn long_each_of_200_periods_gets_one_success_and_no_later_run() {
     until_success(200).await;
 }
 
-async fn shared_with_ca9a13c(count: usize) {
-    let released = released_command("ca9a13c");
+async fn shared_with_the_release(count: usize) {
+    let released = released_command();
     let is_released = |period: usize, host: usize| (period / JOBS + host).is_multiple_of(2);
     let periods = run_periods(count, |period, host| {
         let program = if is_released(period, host) {
@@ -198,19 +198,19 @@ async fn shared_with_ca9a13c(count: usize) {
             ref hosts => panic!("{hosts:?} ran period {number}: {results:#?}"),
         }
     }
-    println!("ca9a13c ran {by_released} periods, and this version {by_current}");
-    // ca9a13c can use up a period without running it.
+    println!("the release ran {by_released} periods, and this version {by_current}");
+    // A request can use up a period without running it, if it loses its lock just after the commit.
     assert!(by_released + by_current > count / 2);
 }
 
 #[tokio::test]
 #[ignore = "needs the released command: make interop"]
-async fn interop_no_period_runs_twice_beside_ca9a13c() {
-    shared_with_ca9a13c(2 * JOBS).await;
+async fn interop_no_period_runs_twice_beside_the_release() {
+    shared_with_the_release(2 * JOBS).await;
 }
 
 #[tokio::test]
 #[ignore = "long: make test-long"]
-async fn long_none_of_200_periods_runs_twice_beside_ca9a13c() {
-    shared_with_ca9a13c(200).await;
+async fn long_none_of_200_periods_runs_twice_beside_the_release() {
+    shared_with_the_release(200).await;
 }

@@ -26,10 +26,10 @@ pub async fn current(redlock: &Redlock, mut names: Vec<String>, granted: impl Fn
     }
 }
 
-/// Waits for each lock with a released version, until it has had them all.
-pub async fn released(version: &str, target: &Target, names: Vec<String>, granted: impl Fn(&str)) {
+/// Waits for each lock with the last release, until it has had them all.
+pub async fn released(target: &Target, names: Vec<String>, granted: impl Fn(&str)) {
     let program = format!(
-        "{}/../target/debug/contender-{version}",
+        "{}/../target/debug/contender-released",
         env!("CARGO_MANIFEST_DIR")
     );
     let mut contender = Command::new(program)

@@ -21,9 +21,6 @@ use crate::{RECOVERY, SECOND, contender};
 /// This lock is released after the event. Once a contender has it, its own pause is over.
 const SIGNAL: &str = "signal";
 
-/// It knows nothing of lossless switchovers.
-const RELEASE: &str = "544a5b4";
-
 /// The quarantine and the overlap of one address with replicas.
 pub const FULL_PAUSE: Duration = Duration::from_secs(25);
 
@@ -89,7 +86,7 @@ impl<'a> Maintenance<'a> {
         };
         let released = async {
             if self.is_beside_release {
-                contender::released(RELEASE, self.target, names.clone(), granted).await;
+                contender::released(self.target, names.clone(), granted).await;
             }
         };
         let current = contender::current(&rival, names.clone(), granted);

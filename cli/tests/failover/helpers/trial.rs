@@ -50,7 +50,7 @@ impl<'a> Trial<'a> {
         Self { contender, ..self }
     }
 
-    /// Release ca9a13c contends too.
+    /// The last release contends too.
     pub fn beside_release(self) -> Self {
         Self {
             is_beside_release: true,
@@ -79,7 +79,7 @@ impl<'a> Trial<'a> {
         };
         let released = async {
             if self.is_beside_release {
-                contender::released("ca9a13c", self.contender, names.clone(), granted).await;
+                contender::released(self.contender, names.clone(), granted).await;
             }
         };
         let current = contender::current(&rival, names.clone(), granted);

@@ -45,6 +45,12 @@ pub(super) struct EncodedPipeline {
 
 impl EncodingOptions {
     pub(super) fn cmd(self, command: &Command) -> Cow<'_, Cmd> {
+        if let Action::Restore(ttl) = command.action
+            && !self.capabilities.runs_scripts()
+            && command.sets_committed_marker()
+        {
+            return Cow::Owned(protocol::set_if_free(command, ttl));
+        }
         // Prefer the native release: on Valkey 9 it takes 0.6 µs, and the script takes 4.2 µs.
         let is_wanted = !self.capabilities.runs_scripts() || command.action == Action::Release;
         let native_compare = self.capabilities.native_compare.filter(|_| is_wanted);

@@ -21,12 +21,7 @@ const COUNT_LIMIT: i64 = 1 << 53;
 /// Encodes a command. With `sends_source`, a script is sent with `EVAL` instead of `EVALSHA`.
 pub(crate) fn encode(command: &Command, sends_source: bool) -> Cmd {
     match (script::for_command(command), command.action) {
-        (_, Action::Take(ttl)) | (None, Action::Restore(ttl)) => {
-            let mut set = Cmd::with_capacity(6, 96 + command.key.len());
-            set.arg(("SET", &*command.key_on_server(), command.token.as_str()));
-            set.arg(("NX", "PX", command.key_life(ttl)));
-            set
-        }
+        (_, Action::Take(ttl)) | (None, Action::Restore(ttl)) => set_if_free(command, ttl),
         (Some(script), action) => {
             let script = script.call(sends_source || !action.is_called_by_hash());
             let mut call = Cmd::with_capacity(9, 192 + script.1.len() + 2 * command.key.len());
@@ -39,6 +34,14 @@ pub(crate) fn encode(command: &Command, sends_source: bool) -> Cmd {
             .take(),
         (None, _) => cmd("GET").arg(&*command.key_on_server()).take(),
     }
+}
+
+/// `SET key token NX PX ttl`.
+pub(crate) fn set_if_free(command: &Command, ttl: Ttl) -> Cmd {
+    let mut set = Cmd::with_capacity(6, 96 + command.key.len());
+    set.arg(("SET", &*command.key_on_server(), command.token.as_str()));
+    set.arg(("NX", "PX", command.key_life(ttl)));
+    set
 }
 
 /// Encodes one call of a script that loops over these commands. All the commands must have the same
@@ -290,7 +293,7 @@ fn may_be_conditional_set(action: Action) -> bool {
     )
 }
 
-/// Whether the command is sent as a plain `SET` or `GET`.
+/// Whether the command replies like a plain `SET` or `GET`.
 fn never_replies_with_integer(command: &Command) -> bool {
     match command.action {
         Action::Restore(_) => !command.token.is_shared(),

@@ -43,6 +43,7 @@ scripts! {
     JOIN_SEMAPHORE: "format/base", "format/lock", "format/queue", "permit/offer", "permit/join";
     READ: "format/base", "format/lock", "format/queue", "read";
     SWAP: "swap";
+    SET_MARKER: "format/base", "set_marker";
     CHECK_PERMISSIONS: "allowed";
     SUBSTITUTES: "substitutes";
 }
@@ -66,6 +67,7 @@ pub(crate) fn for_command(command: &Command) -> Option<&'static LuaScript> {
     Some(match (command.action, command.token.is_shared()) {
         (Action::TakeFenced(_), _) => &TAKE_FENCED,
         (Action::TakeShared(..), _) | (Action::Restore(_), true) => &TAKE_SHARED,
+        (Action::Restore(_), false) if command.sets_committed_marker() => &SET_MARKER,
         (Action::Raise { .. }, _) => &RAISE,
         (Action::Extend { .. }, false) => &EXTEND,
         (Action::Extend { .. }, true) => &EXTEND_SHARED,

@@ -1,5 +1,5 @@
-//! What the commands of releases 9b23a16 to 8e8ae70 accept and print. Add to these tests; never
-//! change them.
+//! What the last release's command accepts and prints. A change to these tests is a break, and the
+//! changelog needs its upgrade step.
 
 mod flags;
 mod json_fields;

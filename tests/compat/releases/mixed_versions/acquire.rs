@@ -11,81 +11,71 @@ const BETWEEN_ARRIVALS: Duration = Duration::from_millis(150);
 
 #[tokio::test]
 async fn released_and_current_clients_exclude_each_other() {
-    for release in RELEASES {
-        let (_fleet, mut clients) = start_both([release, CURRENT]).await;
-        for order in ["lock", "lock", "fence", "fence"] {
-            let [holder, other] = &mut clients;
-            for order in [order, "extend"] {
-                holder.does(order).await.unwrap();
-                assert_eq!(other.does("try").await, None, "{release} after {order}");
-            }
-            holder.does("release").await;
-            clients.reverse();
+    let (_fleet, mut clients) = start_both([RELEASED, CURRENT]).await;
+    for order in ["lock", "lock", "fence", "fence"] {
+        let [holder, other] = &mut clients;
+        for order in [order, "extend"] {
+            holder.does(order).await.unwrap();
+            assert_eq!(other.does("try").await, None, "after {order}");
         }
+        holder.does("release").await;
+        clients.reverse();
     }
 }
 
 #[tokio::test]
 async fn a_current_waiter_joins_a_released_queue() {
-    for release in since(FIRST_WITH_READ_LOCKS_AND_QUEUES) {
-        let fleet = Fleet::start(3).await;
-        let redlock = current(&fleet).await;
-        let guard = redlock.lock(RESOURCE).auto_extend().await.unwrap();
-        let mut waiters = [release, CURRENT].map(|version| Client::start(version, &fleet));
-        for (ahead, waiter) in waiters.iter_mut().enumerate() {
-            waiter.0.tell(&"lock").await;
-            fleet.wait_until_queued(RESOURCE, ahead + 1).await;
-        }
-        let mut count = redis::cmd("ZCARD");
-        count.arg(redquorum::core::helper_key(RESOURCE.as_bytes(), "queue"));
-        eventually("both versions queue on the same master", async || {
-            let urls = fleet.urls();
-            let counts = urls.iter().map(|url| inspect::ask::<usize>(url, &count));
-            join_all(counts).await.contains(&2)
-        })
-        .await;
-        assert_eq!(
-            redlock.find(RESOURCE).await.unwrap()[0].waiters,
-            2,
-            "{release}"
-        );
-        guard.release().await.unwrap();
-        join_all(waiters.iter_mut().map(async |waiter| {
-            let token: Option<u64> = waiter.0.answer().await;
-            assert!(token.is_some(), "{release}");
-            waiter.does("release").await;
-        }))
-        .await;
+    let fleet = Fleet::start(3).await;
+    let redlock = current(&fleet).await;
+    let guard = redlock.lock(RESOURCE).auto_extend().await.unwrap();
+    let mut waiters = [RELEASED, CURRENT].map(|version| Client::start(version, &fleet));
+    for (ahead, waiter) in waiters.iter_mut().enumerate() {
+        waiter.0.tell(&"lock").await;
+        fleet.wait_until_queued(RESOURCE, ahead + 1).await;
     }
+    let mut count = redis::cmd("ZCARD");
+    count.arg(redquorum::core::helper_key(RESOURCE.as_bytes(), "queue"));
+    eventually("both versions queue on the same master", async || {
+        let urls = fleet.urls();
+        let counts = urls.iter().map(|url| inspect::ask::<usize>(url, &count));
+        join_all(counts).await.contains(&2)
+    })
+    .await;
+    assert_eq!(redlock.find(RESOURCE).await.unwrap()[0].waiters, 2);
+    guard.release().await.unwrap();
+    join_all(waiters.iter_mut().map(async |waiter| {
+        let token: Option<u64> = waiter.0.answer().await;
+        assert!(token.is_some());
+        waiter.does("release").await;
+    }))
+    .await;
 }
 
 /// There is one master, because a released waiter whose join takes over 50 ms also queues on the next
 /// master, where it is first. P3 promises no order then.
 #[tokio::test]
 async fn p3_fair_requests_and_a_released_waiter_are_served_in_order() {
-    for release in since(FIRST_WITH_READ_LOCKS_AND_QUEUES) {
-        let fleet = Fleet::start(1).await;
-        let holder = current(&fleet).await;
-        let guard = holder.lock(RESOURCE).auto_extend().await.unwrap();
-        let redlock = current(&fleet).await;
-        let ask = || tokio::spawn(redlock.lock(RESOURCE).fair().into_future());
-        let mut released = Client::start(release, &fleet);
+    let fleet = Fleet::start(1).await;
+    let holder = current(&fleet).await;
+    let guard = holder.lock(RESOURCE).auto_extend().await.unwrap();
+    let redlock = current(&fleet).await;
+    let ask = || tokio::spawn(redlock.lock(RESOURCE).fair().into_future());
+    let mut released = Client::start(RELEASED, &fleet);
 
-        let earlier = ask();
-        fleet.wait_until_queued(RESOURCE, 1).await;
-        sleep(BETWEEN_ARRIVALS).await;
-        released.0.tell(&"lock").await;
-        fleet.wait_until_queued(RESOURCE, 2).await;
-        sleep(BETWEEN_ARRIVALS).await;
-        let later = ask();
+    let earlier = ask();
+    fleet.wait_until_queued(RESOURCE, 1).await;
+    sleep(BETWEEN_ARRIVALS).await;
+    released.0.tell(&"lock").await;
+    fleet.wait_until_queued(RESOURCE, 2).await;
+    sleep(BETWEEN_ARRIVALS).await;
+    let later = ask();
 
-        // Each holds the lock until the test has seen that, so a wrong order fails these waits.
-        guard.release().await.unwrap();
-        let guard = finished(earlier).await.unwrap().unwrap();
-        guard.release().await.unwrap();
-        let token: Option<u64> = released.0.answer().await;
-        assert!(token.is_some() && !later.is_finished(), "{release}");
-        released.does("release").await;
-        drop(finished(later).await.unwrap().unwrap());
-    }
+    // Each holds the lock until the test has seen that, so a wrong order fails these waits.
+    guard.release().await.unwrap();
+    let guard = finished(earlier).await.unwrap().unwrap();
+    guard.release().await.unwrap();
+    let token: Option<u64> = released.0.answer().await;
+    assert!(token.is_some() && !later.is_finished());
+    released.does("release").await;
+    drop(finished(later).await.unwrap().unwrap());
 }

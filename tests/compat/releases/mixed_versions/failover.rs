@@ -4,11 +4,12 @@ use super::*;
 use crate::support::proxy::Proxy;
 use crate::support::wait::eventually;
 
-const RELEASE: &str = "2b4c90b";
-
 #[tokio::test]
 async fn s27_a_switchover_that_one_version_has_proved_ends_the_quarantine_of_the_other() {
-    tokio::join!(switch_over(RELEASE, CURRENT), switch_over(CURRENT, RELEASE));
+    tokio::join!(
+        switch_over(RELEASED, CURRENT),
+        switch_over(CURRENT, RELEASED)
+    );
 }
 
 async fn switch_over(writer: &str, reader: &str) {

@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test]
 async fn either_version_lists_and_unlocks_the_holders_of_the_other_whose_labels_have_colons() {
-    for versions in both_ways() {
+    for versions in BOTH_WAYS {
         for order in ["lock", "fence", "share", "permit"] {
             let (_fleet, [mut holder, mut operator]) = start_both(versions).await;
             holder.does(order).await;
@@ -20,7 +20,7 @@ async fn either_version_lists_and_unlocks_the_holders_of_the_other_whose_labels_
 #[tokio::test]
 async fn the_token_of_a_released_leader_is_recognised() {
     let fleet = Fleet::start(3).await;
-    let mut leader = Client::start("2472fb6", &fleet);
+    let mut leader = Client::start(RELEASED, &fleet);
     assert!(leader.answers::<bool>("lead").await);
     let locks = fleet.client().await.list("").await.unwrap();
     assert!(locks[0].holders[0].is_leader());

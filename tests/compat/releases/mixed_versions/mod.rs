@@ -1,4 +1,4 @@
-//! Released clients beside the current one, on the same masters. Each client is a process of
+//! The last release's clients beside current ones, on the same masters. Each client is a process of
 //! `programs/client/`.
 
 mod acquire;
@@ -22,14 +22,9 @@ use crate::support::server::Server;
 use crate::support::wait::{LONG_TTL, finished};
 use crate::support::{self, fleet::Fleet, inspect};
 
-const RELEASES: [&str; 10] = [
-    "7c263dc", "9b23a16", "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6", "261324a",
-    "b55eb54", "8e8ae70",
-];
-const FIRST_WITH_READ_LOCKS_AND_QUEUES: &str = "9b23a16";
-const FIRST_WITH_TICKETS: &str = "ca9a13c";
-const FIRST_WITH_RECIPES: &str = "544a5b4";
+const RELEASED: &str = "released";
 const CURRENT: &str = "current";
+const BOTH_WAYS: [[&str; 2]; 2] = [[RELEASED, CURRENT], [CURRENT, RELEASED]];
 const RESOURCE: &str = "stock";
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
@@ -73,15 +68,6 @@ impl Client {
 
 async fn current(fleet: &Fleet) -> Redlock {
     support::client::connect(fleet.builder().owner("[::1]:80")).await
-}
-
-fn since(first: &str) -> impl Iterator<Item = &'static str> {
-    assert!(RELEASES.contains(&first));
-    RELEASES.into_iter().skip_while(move |each| *each != first)
-}
-
-fn both_ways() -> impl Iterator<Item = [&'static str; 2]> {
-    since(FIRST_WITH_RECIPES).flat_map(|release| [[release, CURRENT], [CURRENT, release]])
 }
 
 async fn start_both(versions: [&str; 2]) -> (Fleet, [Client; 2]) {

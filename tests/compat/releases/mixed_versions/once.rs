@@ -9,7 +9,7 @@ const MODES: [&str; 2] = ["from-start", "until-success"];
 
 #[tokio::test]
 async fn s25_a_run_that_counts_makes_the_other_version_skip_and_no_other_run_does() {
-    for versions in both_ways() {
+    for versions in BOTH_WAYS {
         let (_fleet, [mut first, mut second]) = start_both(versions).await;
         let mut days = 350..;
         for (mode, result, counts) in [
@@ -38,10 +38,8 @@ async fn s25_a_run_that_counts_makes_the_other_version_skip_and_no_other_run_doe
 #[tokio::test]
 async fn s25_in_a_race_between_versions_one_client_runs_the_job() {
     let fleet = Fleet::start(3).await;
-    let versions = since(FIRST_WITH_RECIPES).chain([CURRENT; 2]);
-    let mut clients: Vec<_> = versions
-        .map(|version| Client::start(version, &fleet))
-        .collect();
+    let versions = [RELEASED, RELEASED, CURRENT, CURRENT];
+    let mut clients = versions.map(|version| Client::start(version, &fleet));
     for name in 0..80 {
         // The bits of the name give every combination of modes.
         let race = clients
@@ -65,7 +63,7 @@ async fn s25_in_a_race_between_versions_one_client_runs_the_job() {
 #[tokio::test]
 async fn s25_a_marker_of_one_version_lives_on_in_the_copies_of_the_other() {
     let marker = format!("{{{RESOURCE}}}:once:a:run");
-    for versions in both_ways() {
+    for versions in BOTH_WAYS {
         for mode in MODES {
             let (fleet, [mut first, mut second]) = start_both(versions).await;
             let order = format!("once a {mode} ok");

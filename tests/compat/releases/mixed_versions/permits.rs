@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test]
 async fn a_request_for_several_permits_shares_them_with_a_released_client() {
     let fleet = Fleet::start(3).await;
-    let mut old = Client::start("ca9a13c", &fleet);
+    let mut old = Client::start(RELEASED, &fleet);
     let both = current(&fleet)
         .await
         .lock(RESOURCE)
@@ -29,7 +29,7 @@ async fn a_request_for_several_permits_shares_them_with_a_released_client() {
 #[tokio::test]
 async fn requests_for_several_permits_of_both_versions_share_one_turnstile() {
     let turnstile = format!("{{{RESOURCE}}}:permit:turnstile");
-    for versions in both_ways() {
+    for versions in BOTH_WAYS {
         let (fleet, [mut first, mut second]) = start_both(versions).await;
         let mut holder = Client::start(CURRENT, &fleet);
         holder.does("permit").await;

@@ -7,23 +7,9 @@ use super::*;
 use crate::support::imitation::Imitation;
 use crate::support::wait::eventually;
 
-/// The version that writes a mark, and the version that reads it.
-const PAIRS: [(&str, &str); 10] = [
-    ("5e6e89e", CURRENT),
-    (CURRENT, "5e6e89e"),
-    ("2472fb6", CURRENT),
-    (CURRENT, "2472fb6"),
-    ("261324a", CURRENT),
-    (CURRENT, "261324a"),
-    ("b55eb54", CURRENT),
-    (CURRENT, "b55eb54"),
-    ("8e8ae70", CURRENT),
-    (CURRENT, "8e8ae70"),
-];
-
 #[tokio::test]
 async fn s24_a_pause_that_one_version_has_ended_is_over_for_the_other() {
-    join_all(PAIRS.map(|(writer, reader)| end_pause(writer, reader))).await;
+    join_all(BOTH_WAYS.map(|[writer, reader]| end_pause(writer, reader))).await;
 }
 
 async fn end_pause(writer: &str, reader: &str) {
@@ -68,7 +54,7 @@ async fn end_pause(writer: &str, reader: &str) {
 
 #[tokio::test]
 async fn s13_a_server_with_a_false_uptime_is_as_old_as_the_mark_of_the_other_version() {
-    for (writer, reader) in PAIRS {
+    for [writer, reader] in BOTH_WAYS {
         // The mark is named after the ids that the server shows.
         let server = Server::start().await;
         let run_id = info(&server, "server", "run_id").await;
@@ -85,8 +71,7 @@ async fn s13_a_server_with_a_false_uptime_is_as_old_as_the_mark_of_the_other_ver
 
 #[tokio::test]
 async fn s13_a_server_whose_clock_was_set_back_is_as_old_as_the_other_versions_second_mark() {
-    // 5e6e89e has no second mark.
-    for (writer, reader) in &PAIRS[2..] {
+    for [writer, reader] in BOTH_WAYS {
         let server = Server::start().await;
         let run_id = info(&server, "server", "run_id").await;
         let (seconds, _): (u64, u64) = server.ask("TIME").await;

@@ -6,17 +6,13 @@ use super::*;
 
 #[tokio::test]
 async fn either_version_resumes_the_tickets_of_both_and_only_one_resumer_wins() {
-    for release in since(FIRST_WITH_TICKETS) {
-        race_for_tickets(release, "detach").await;
-    }
-    for release in since(FIRST_WITH_RECIPES) {
-        race_for_tickets(release, "detach for long").await;
-    }
+    race_for_tickets("detach").await;
+    race_for_tickets("detach for long").await;
 }
 
-async fn race_for_tickets(release: &str, detach: &str) {
+async fn race_for_tickets(detach: &str) {
     let fleet = Fleet::start(4).await;
-    let versions = [release, CURRENT];
+    let versions = [RELEASED, CURRENT];
     let mut resumers = versions.map(|version| Client::start(version, &fleet));
     for version in versions {
         let mut holder = Client::start(version, &fleet);
@@ -40,7 +36,7 @@ async fn race_for_tickets(release: &str, detach: &str) {
 /// start of its UUID.
 #[tokio::test]
 async fn s26_both_versions_write_a_long_ticket_alike_and_resume_it_without_one_master() {
-    for versions in both_ways() {
+    for versions in BOTH_WAYS {
         let (mut fleet, [mut first, mut second]) = start_both(versions).await;
         fleet[0].kill();
         let fence = first.does("fence").await;

@@ -1,10 +1,10 @@
-//! A client that `scripts/build-released` compiles against every release. Its arguments are a
-//! resource and the masters. A number before the masters turns the restart quarantine on, and is
-//! the TTL in seconds. A second number is `max_pause`. It reads one order a line, and answers with
-//! the fencing token (0 for a plain lock), or `null` if it holds no lock. The answer to `detach` is
-//! the ticket, and `recipes.rs` has the orders that came with 544a5b4.
+//! A client that `scripts/build-released` compiles against the last release and the working tree.
+//! Its arguments are a resource and the masters. A number before the masters turns the restart
+//! quarantine on, and is the TTL in seconds. A second number is `max_pause`.
+//!
+//! It reads one order a line, and answers with the fencing token (0 for a plain lock), or `null` if
+//! it holds no lock. The answer to `detach` is the ticket. `recipes.rs` has more orders.
 
-#[cfg(feature = "recipes")]
 mod recipes;
 
 use std::time::Duration;
@@ -19,33 +19,24 @@ async fn main() {
     let mut arguments = std::env::args().skip(1).peekable();
     let resource = arguments.next().unwrap();
     let seconds = arguments.next_if(|argument| !argument.contains("://"));
-    #[cfg(feature = "max-pause")]
     let max_pause = arguments.next_if(|argument| !argument.contains("://"));
     let builder = Redlock::builder().masters(arguments).ttl(LONG).wait(LONG);
     let builder = match seconds {
         Some(seconds) => builder.ttl(Duration::from_secs(seconds.parse().unwrap())),
         None => builder.restart_quarantine(false),
     };
-    #[cfg(feature = "max-pause")]
     let builder = match max_pause {
         Some(seconds) => builder.max_pause(Duration::from_secs(seconds.parse().unwrap())),
         None => builder,
     };
-    #[cfg(feature = "recipes")]
     let builder = builder.owner(concat!("[::1]:", env!("CARGO_PKG_NAME")));
-    // By default, older versions fail when a busy machine stalls for 50 ms.
-    #[cfg(not(feature = "recipes"))]
-    let builder = builder.master_timeout(Duration::from_secs(5));
     let redlock = builder.build().unwrap();
     let mut plain: Option<Guard> = None;
     let mut fenced: Option<FencedGuard> = None;
-    #[cfg(feature = "read-locks")]
     let mut permit = None;
-    #[cfg(feature = "recipes")]
     let mut recipes = recipes::Recipes::new(&redlock, &resource);
     for line in std::io::stdin().lines() {
         let order: String = serde_json::from_str(&line.unwrap()).unwrap();
-        #[cfg(feature = "recipes")]
         if let Some(answer) = recipes.answer(&order).await {
             println!("{answer}");
             continue;
@@ -57,12 +48,10 @@ async fn main() {
                 Ok(guard) => plain = Some(guard),
                 Err(error) => assert!(matches!(error, LockError::Taken { .. }), "{error}"),
             },
-            #[cfg(feature = "read-locks")]
             "share" => plain = Some(request.shared().await.unwrap()),
-            #[cfg(feature = "read-locks")]
             "permit" => permit = Some(request.one_of(2).await.unwrap()),
-            #[cfg(feature = "read-locks")]
             "release permit" => _ = permit.take().unwrap().release().await.unwrap(),
+            "keep" => _ = request.min_hold(LONG).await.unwrap().release().await.unwrap(),
             "fence" => fenced = Some(request.fenced().await.unwrap()),
             "extend" => {
                 let guard = plain.as_ref().or(fenced.as_deref()).unwrap();
@@ -72,14 +61,12 @@ async fn main() {
                 Some(guard) => _ = guard.release().await.unwrap(),
                 None => _ = fenced.take().unwrap().release().await.unwrap(),
             },
-            #[cfg(feature = "tickets")]
             "detach" | "detach for long" => {
                 let ttl = if order == "detach" { LONG } else { 100 * LONG };
                 let ticket = fenced.take().unwrap().detach(ttl).await.unwrap();
                 println!("{}", serde_json::json!(ticket.to_string()));
                 continue;
             }
-            #[cfg(feature = "tickets")]
             ticket if ticket.starts_with("rq1.") => {
                 plain = match redlock.resume(&ticket.parse().unwrap()).await {
                     Err(LockError::TicketGone { .. }) => None,
