@@ -169,6 +169,9 @@ pub use crate::master::client_crate as redis;
 #[doc(hidden)]
 pub use crate::runtime::simulation;
 #[cfg(feature = "redis")]
+#[doc(hidden)]
+pub use crate::settings::stray;
+#[cfg(feature = "redis")]
 pub use crate::{
     api::{
         admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind},
@@ -198,5 +201,6 @@ pub use crate::{
         once::{Once, Outcome, RunHandle},
         permits::{Permits, SomeOf},
     },
+    settings::risk::{Risk, UnknownRisk},
     settings::{InvalidRetry, InvalidTime, Retry, Wait},
 };

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use redquorum::events::{Event, Topic};
-use redquorum::{LockError, RoundReport};
+use redquorum::{LockError, Risk, RoundReport};
 
 use crate::exit::describe;
 use crate::output::Output;
-use crate::risk::{AcceptedRisks, Risk};
+use crate::risk::AcceptedRisks;
 
 static WARNINGS: Mutex<Vec<Warning>> = Mutex::new(Vec::new());
 static NO_QUORUM: Mutex<Option<String>> = Mutex::new(None);

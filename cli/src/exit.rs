@@ -46,6 +46,9 @@ pub enum Exit {
     Usage(String),
     #[error("{}", describe(.0))]
     Lock(#[from] LockError),
+    /// The library refuses so many masters that the others make no quorum.
+    #[error("{0}")]
+    Unsafe(String),
     #[error(
         "{0:?} is held by the `redquorum run` that started this one, so waiting would deadlock; locks are not reentrant"
     )]
@@ -112,7 +115,7 @@ impl Exit {
                 LockError::Invalid(_) | LockError::NotALock { .. } => 65,
                 _ => UNAVAILABLE,
             },
-            Exit::Admin(_) | Exit::Unreadable(_) => UNAVAILABLE,
+            Exit::Admin(_) | Exit::Unreadable(_) | Exit::Unsafe(_) => UNAVAILABLE,
             Exit::Nested(_)
             | Exit::AlreadyRan(..)
             | Exit::Done(..)
@@ -129,18 +132,18 @@ impl Exit {
 }
 
 /// The part of the library's advice for a long TTL that the command has its own words for.
-const LONG_WORK_ADVICE: &str = "`auto_extend` with `max_hold`";
+const LONG_WORK_ADVICE: &str = "because a held lock is extended";
 
 /// Whether the library's message blames a long TTL for a quarantine.
 pub fn blames_ttl(message: &str) -> bool {
     message.contains(LONG_WORK_ADVICE)
 }
 
-/// The library's message. Its advice to use `auto_extend` gets a note on the command's equivalent.
+/// The library's message. Its advice against a long TTL gets a note on how to limit a job instead.
 pub fn describe(error: &LockError) -> String {
     let mut message = error.to_string();
     if let Some(advice) = message.find(LONG_WORK_ADVICE) {
-        let note = " (`run` always extends its lock, and --time-limit limits the job)";
+        let note = " (--time-limit limits the job)";
         message.insert_str(advice + LONG_WORK_ADVICE.len(), note);
     }
     message

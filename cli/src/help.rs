@@ -33,7 +33,7 @@ const RUN: &str = r#"JSON:
   With --json, an error is {"error": …} on stderr. Lines of {"notice": …} may come before it. Most
   notices need --verbose. Without it, `run` prints only what it is waiting for if the wait has no
   limit, that too few masters have recorded a job's success, and how many messages it has dropped.
-  If it gets the lock, it also warns of the risks key-prefix and odd-prefix, names the
+  If it gets the lock, it also warns of the risk key-prefix, names the
   background processes that keep the lock, and says why it ends the processes of a program that has
   exited with 0, or does not count its run.
 
@@ -48,30 +48,32 @@ const RUN: &str = r#"JSON:
 
 const RISKS: &str = "\
 Risks, by their names for --accept-risk:
-  `run` checks these:
-  calendar       The period of --once-per looks like a month or a year, as 30d does. Periods
+  `run` refuses to start under these:
+  atomicity      A master is Garnet, Kvrocks or an active replica of KeyDB. It may grant a lock
+                 twice, or let a lock overwrite your data.
+  calendar       The period of --once-per looks like months or a year, as 30d does. Periods
                  don't follow the calendar, so use --once instead.
+  identity       A master's INFO is forbidden or has no ids, so it may be the same server as
+                 another master. A single such master gets only a warning, as does one whose
+                 INFO lacks master_replid, or whose address leads to unrelated servers. Accepting
+                 the risk hides those warnings too, but `status --strict` still fails if it
+                 finds unrelated servers behind one host name.
+  key-prefix     A master is a cluster node, whose keys get a hash tag in clients that have the
+                 setting `cluster`. `status` also reports this risk if it finds other clients,
+                 but none with the command's key prefix.
+  odd-prefix     The key prefix has quotes, white space, a comment, an invisible character or
+                 unexpanded text such as $APP, as an env file can leave them. They are a part
+                 of each key, so accept this risk only if all clients have them. The other
+                 subcommands refuse such a prefix too.
+  relative-name  The lock's name begins with ./ or ../, so a run that spells the path
+                 differently takes another lock.
+
+  `run` warns of these:
+  eviction       A master can evict locks and markers. `status` checks this too.
   persistence    The masters may lose a run's marker in a restart or crash, and the job would
                  then run again.
 
-  Both `run` and `status` check these:
-  atomicity      A Redis-compatible server may not run scripts atomically, or may let a lock
-                 overwrite your data.
-  eviction       A master can evict locks and markers.
-  identity       Clients may miss a failover, for example because a master's INFO has no
-                 master_replid. If run_id is missing too, the job gets no fencing token. If you
-                 accept this risk, `run` also stops warning that one address leads to
-                 unrelated servers, which can give a lock two holders. `status --strict` still
-                 fails if it finds such servers behind one host name.
-  key-prefix     Other clients may use other keys for the same locks. Either a master is a
-                 cluster node, whose keys get a hash tag in clients that have the setting
-                 `cluster`. Or `status` finds other clients, but none with the command's key
-                 prefix.
-  odd-prefix     The key prefix has quotes, white space, a comment, an invisible character or
-                 unexpanded text such as $APP, as an env file can leave them. They are a part
-                 of each key, so accept this risk only if all clients have them.
-
-  `status` checks these:
+  Only `status` checks these:
   expiry         DEL is renamed on a master. That master may still record expiries as DEL in its
                  append-only file, and then can't restart from the file.
   failover       After a failover, the old primary can go on granting locks beside the new one.

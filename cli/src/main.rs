@@ -214,9 +214,7 @@ impl Arguments {
     }
 
     fn client(&self) -> Result<Redlock, Exit> {
-        let config = self.settings.config(self.output)?;
-        self.settings.warn_of_odd_prefix(self.output);
-        client(&config)
+        client(&self.settings.config(self.output)?)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use redquorum::{
-    Config, Fault, LeaseHandle, LockError, LockKind, Redlock, Request, RoundReport, Wait,
+    Config, Fault, LeaseHandle, LockError, LockKind, Redlock, Request, Risk, RoundReport, Wait,
 };
 
 use crate::events::{self, Warning};
@@ -19,7 +19,7 @@ use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
 use crate::resources::{self, Shortage};
-use crate::risk::{AcceptedRisks, Risk};
+use crate::risk::AcceptedRisks;
 use crate::settings::{DEFAULT_TTL, Settings, duration, time_limit, wait_limit};
 use crate::signals::Signals;
 use crate::stderr;
@@ -35,7 +35,7 @@ pub struct Run {
     /// Name of the lock. One that looks like a path is only a name: no file is used.
     ///
     /// Names are compared as text, so ./job and /opt/job are different locks. A name that begins
-    /// with ./ or ../ causes a warning, which the host that runs the job prints even with --quiet.
+    /// with ./ or ../ is therefore refused, unless you accept the risk relative-name.
     name: String,
     /// How long to wait for the lock, such as 30s or 5m; a plain number is seconds. Default: `wait`
     /// in the config file, or forever; but see --nonblock. If the wait ends while the command is still
@@ -64,7 +64,7 @@ pub struct Run {
     /// use, set `max-ttl` in all of them.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
-    /// Keep the lock through a planned failover. Default: on, unless a TTL is set.
+    /// Keep the lock through a planned failover. This is on, unless the config file turns it off.
     ///
     /// On masters that can fail over, the lock then outlives a crash of this host by another 10 to
     /// 15 s.
@@ -114,10 +114,9 @@ pub struct Run {
     /// is a job with --once or --once-per that an earlier run blocks.
     ///
     /// Also hides warnings of risks, except for these, which the host that runs the job still
-    /// prints. Key-prefix and odd-prefix: other clients may use other keys. Eviction: a master can
-    /// evict the key of --once, --once-per or --min-hold. Calendar: the period looks like a month or
-    /// a year. Persistence: the masters are known to forget runs in a restart or a crash; this one
-    /// is hidden for periods under a day. --accept-risk hides these too.
+    /// prints. Key-prefix: other clients may use other keys. Eviction: a master can evict the key of
+    /// --once, --once-per or --min-hold. Persistence: the masters are known to forget runs in a restart
+    /// or a crash; this one is hidden for periods under a day. --accept-risk hides these too.
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments. For a command line, write: -- sh -c 'a && b'
@@ -141,6 +140,8 @@ impl Run {
         settings: &Settings,
         output: Output,
     ) -> Result<u8, Exit> {
+        let accepted = settings.accepted_risks();
+        self.check_name(&accepted)?;
         let config = &self.without_zero_wait(config);
         let mut signals = Signals::listen().map_err(Shortage)?;
         if !self.quiet {
@@ -191,21 +192,16 @@ impl Run {
             }
             (held, _) => held,
         };
+        let held = held.map_err(|exit| accepted.explain(exit));
         let is_held = held.is_ok();
-        let accepted = settings.accepted_risks();
-        // With --quiet only the host that runs the job warns, because cron mails all output.
-        if is_held || !self.quiet {
-            self.warn_of_relative_path(output);
-            settings.warn_of_odd_prefix(if is_held {
-                output.with_all_notices()
-            } else {
-                output
-            });
-            if let Some(warning) = once.and_then(OnceJob::calendar_warning) {
-                accepted.warn(Risk::Calendar, warning, output);
+        // A refusal already says what the warnings would.
+        let is_refused = matches!(held, Err(Exit::Unsafe(_)));
+        let print_warnings = || {
+            if !is_refused {
+                self.print_warnings(is_held, leaves_key, &accepted, output);
             }
-        }
-        self.print_warnings(is_held, leaves_key, &accepted, output);
+        };
+        print_warnings();
         let finished = match held {
             Ok(held) => {
                 let job = async {
@@ -243,18 +239,21 @@ impl Run {
             tracing::debug!(%error, "release");
         }
         // Masters that connected only after the quorum had answered may have added warnings.
-        self.print_warnings(is_held, leaves_key, &accepted, output);
+        print_warnings();
         finished.map(|job| job.exit(self.once.until_success))
     }
 
     /// A script that locks `$0` takes a different lock for each path by which it is started.
-    fn warn_of_relative_path(&self, output: Output) {
+    fn check_name(&self, accepted: &AcceptedRisks) -> Result<(), Exit> {
         let name = &self.name;
-        if name.starts_with("./") || name.starts_with("../") {
-            output.notice(format!(
-                "warning: the lock's name {name:?} is a relative path, so a run that spells the path differently takes another lock, and the job may run twice; use one fixed name everywhere"
-            ));
+        let is_relative = name.starts_with("./") || name.starts_with("../");
+        if !is_relative || accepted.contains(Risk::RelativeName) {
+            return Ok(());
         }
+        let cause = format!(
+            "the lock's name {name:?} is a relative path, so a run that spells the path differently takes another lock, and the job may run twice; use one fixed name everywhere"
+        );
+        Err(Exit::Usage(accepted.with_advice(Risk::RelativeName, cause)))
     }
 
     /// Prints the new warnings about masters. Because cron mails all output, `--quiet` leaves only
@@ -318,9 +317,9 @@ impl Run {
         if let Some(once) = once {
             config.owner = once.owner(config.owner);
         }
-        if self.survive_failover {
-            config.survive_failover = Some(true);
-        }
+        // --ttl is also the request's TTL, which would otherwise turn this off.
+        config.survive_failover =
+            Some(self.survive_failover || config.survive_failover != Some(false));
         config.max_hold.get_or_insert(Duration::MAX);
         // Without `max-ttl`, the builder's TTL is also the quarantine of a restarted master, so a
         // short --ttl must not lower it. A long --ttl raises it, and so appears in the connection's

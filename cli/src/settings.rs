@@ -8,14 +8,14 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
-use redquorum::Config;
+use redquorum::{Config, Risk};
 use serde_json::json;
 
 use crate::config_file;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::quote::quote;
-use crate::risk::{AcceptedRisks, Risk};
+use crate::risk::AcceptedRisks;
 use crate::stray::{self, REMEDY};
 
 /// The library's default TTL.
@@ -109,8 +109,8 @@ pub struct Settings {
     /// holders.
     #[arg(long, global = true)]
     no_quarantine: bool,
-    /// Comma-separated risks that `run` should not warn of, and `status --strict` should not fail
-    /// on. Both print the name of each risk that they find. `status` still shows the warning.
+    /// Comma-separated risks that `run` should neither refuse nor warn of, and `status --strict` should
+    /// not fail on. Both print the name of each risk that they find. `status` still shows the warning.
     /// `redquorum help status` explains the risks.
     #[arg(long, global = true, value_name = "RISKS", value_parser = AcceptedRisks::parse)]
     #[arg(env = "REDQUORUM_ACCEPT_RISK", help_heading = "Output")]
@@ -146,11 +146,19 @@ impl Settings {
         let accepted = AcceptedRisks::parse(&config.accept_risk.join(","))
             .map_err(|cause| Exit::Usage(format!("{}: `accept-risk`: {cause}", file.display())))?;
         self.accepted_in_file.get_or_init(|| accepted);
+        let accepted = self.accepted_risks();
+        config.accept_risk = accepted.names();
         let owner = self.owner.clone().filter(|owner| !owner.is_empty());
         config.owner = owner.or(config.owner).or_else(host_name);
         config.key_prefix = self.key_prefix()?.or(config.key_prefix);
         self.prefix_in_effect
             .get_or_init(|| config.key_prefix.clone().unwrap_or_default());
+        // The library would refuse it too, but can't say where it was set.
+        if let Some(cause) = self.odd_prefix_warning()
+            && !accepted.contains(Risk::OddPrefix)
+        {
+            return Err(Exit::Usage(accepted.with_advice(Risk::OddPrefix, cause)));
+        }
         config.max_ttl = self.max_ttl.flatten().or(config.max_ttl);
         // The library refuses a TTL above `max_ttl`, even its own default.
         config.ttl = config
@@ -211,12 +219,6 @@ impl Settings {
         ))
     }
 
-    pub fn warn_of_odd_prefix(&self, output: Output) {
-        if let Some(warning) = self.odd_prefix_warning() {
-            self.accepted_risks().warn(Risk::OddPrefix, warning, output);
-        }
-    }
-
     /// Any label is valid, so only the variable is checked, which may come from an env file.
     pub fn warn_of_odd_owner(&self, output: Output) {
         if let Ok(owner) = std::env::var("REDQUORUM_OWNER")
@@ -253,6 +255,7 @@ impl Settings {
             Some(quote(file.as_os_str().as_bytes()))
         };
         let prefix = self.prefix_in_effect.get();
+        let accepted = AcceptedRisks::union(&self.accept_risk);
         let flags = [
             (
                 "config",
@@ -260,6 +263,7 @@ impl Settings {
             ),
             ("masters", Some(self.masters_argument())),
             ("key-prefix", prefix.map(|prefix| quote(prefix.as_bytes()))),
+            ("accept-risk", accepted.map(|risks| risks.names().join(","))),
             ("password-file", absolute(&self.password_file)),
             (
                 "sentinel-password-file",

@@ -5,13 +5,13 @@ use std::fmt::Display;
 
 use clap::Args;
 use redquorum::clients::{ClientGroup, Clients};
-use redquorum::events::Warning;
-use redquorum::{Forecast, Incident, MarkerIncident, MasterState, Redlock};
+use redquorum::events::{Topic, Warning};
+use redquorum::{Forecast, Incident, MarkerIncident, MasterState, Redlock, Risk};
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, UNACCEPTED, UNAVAILABLE};
 use crate::output::Output;
-use crate::risk::{AcceptedRisks, Risk};
+use crate::risk::AcceptedRisks;
 use crate::settings::Settings;
 
 const NO_QUARANTINE: &str = "the quarantine is off, so a restart or failover can give a lock two holders: \
@@ -38,12 +38,8 @@ struct Unaccepted {
 impl Unaccepted {
     fn among(warnings: &[Warning], redlock: &Redlock, settings: &Settings) -> Vec<Self> {
         let mut all = Vec::from_iter(warnings.iter().map(|warning| Self {
-            risk: warning.topic.and_then(Risk::of),
+            risk: warning.topic.and_then(Topic::risk),
             text: warning.text.clone(),
-        }));
-        all.extend(settings.odd_prefix_warning().map(|text| Self {
-            risk: Some(Risk::OddPrefix),
-            text,
         }));
         if !redlock.has_restart_quarantine() {
             all.push(Self {
@@ -124,7 +120,7 @@ fn describe_clients(clients: &Clients, masters: &[MasterState]) -> Vec<String> {
     let mut lines: Vec<_> = clients.groups.iter().map(describe_group).collect();
     if clients.unknown_connections > 0 {
         lines.push(format!(
-            "  unknown connections, of releases up to 0.1.5 or of other programs: {}",
+            "  connections of other programs: {}",
             clients.unknown_connections
         ));
     }

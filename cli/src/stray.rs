@@ -1,66 +1,11 @@
-//! Recognises characters that an env file has left in a value. Unlike a shell, many readers of such
-//! files keep quotes, comments, spaces and the carriage returns of Windows.
+//! Explains errors that come from characters which an env file has left in a value.
 
 use std::path::Path;
 
+pub use redquorum::stray::{find, find_in_prefix, has_comment};
+
 pub const REMEDY: &str =
     "write the bare value, since an env file can pass on all that follows the =";
-
-const QUOTES: [char; 6] = ['"', '\'', '‘', '’', '“', '”'];
-
-/// Names what is probably not meant to be a part of the value. Never quotes the value.
-pub fn find(value: &str) -> Option<&'static str> {
-    Some(if has_comment(value) {
-        "a comment"
-    } else if value.trim().starts_with(QUOTES) || value.trim().ends_with(QUOTES) {
-        "quotes"
-    } else if value.contains('\r') {
-        "a carriage return"
-    } else if value.contains('\n') {
-        "a line end"
-    } else if value.trim_matches([' ', '\t']) != value {
-        "white space at its start or end"
-    } else if value.contains(is_invisible) {
-        "an invisible character"
-    } else {
-        return None;
-    })
-}
-
-/// Like [`find`], but also names what is unusual only in a key prefix.
-pub fn find_in_prefix(prefix: &str) -> Option<&'static str> {
-    let starts_name = |next: char| next.is_ascii_alphabetic() || matches!(next, '_' | '{');
-    let mut after_dollars = prefix.split('$').skip(1);
-    find(prefix).or(if after_dollars.any(|rest| rest.starts_with(starts_name)) {
-        Some("an unexpanded variable")
-    } else if prefix.contains("$(") {
-        Some("an unexpanded command")
-    } else if prefix.contains('`') {
-        Some("backticks")
-    } else if prefix.contains(r"\r") || prefix.contains(r"\n") {
-        Some("a backslash escape")
-    } else {
-        prefix.contains(' ').then_some("a space")
-    })
-}
-
-pub fn has_comment(value: &str) -> bool {
-    value.contains(" #") || value.contains("\t#")
-}
-
-/// The list is Unicode's property `Default_Ignorable_Code_Point`, and the annotation characters.
-fn is_invisible(character: char) -> bool {
-    character.is_control()
-        || (character.is_whitespace() && character != ' ')
-        || matches!(
-            character,
-            '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}'
-                | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}'
-                | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}'
-                | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1bca0}'..='\u{1bca3}'
-                | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}'
-        )
-}
 
 /// Explains why a value can't be parsed. White space around it is never the cause.
 pub fn explain_error(value: &str, error: String) -> String {

@@ -29,6 +29,13 @@ impl Contact {
         self.has_majority() || self.heard >= 3 || self.hears_all_replicas
     }
 
+    /// Whether the sentinel has met its group, given its `quorum` for a failover. A sentinel that
+    /// knows fewer sentinels than that may monitor a primary of its own, and would never hear of the
+    /// group's. As in [`is_informed`](Self::is_informed), three sentinels are always enough.
+    pub const fn has_met_group(self, quorum: usize) -> bool {
+        self.sentinels >= quorum || self.sentinels >= 3
+    }
+
     /// Whether the sentinels that this sentinel is in contact with can elect a leader for a
     /// failover.
     pub const fn has_majority(self) -> bool {

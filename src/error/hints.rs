@@ -38,7 +38,7 @@ pub(super) fn describe_not_held(report: &RoundReport) -> String {
         Some(LeaseEnd::Expired) if report.extensions.is_some() => ("the lease ran out", &*faults),
         Some(LeaseEnd::Expired) => (
             "the lease ran out",
-            "; use `run` or `auto_extend`, or if you do, check whether this process was paused",
+            "; remove the request's `ttl` or add `auto_extend`, or else check whether this process was paused",
         ),
         Some(LeaseEnd::MaxHold) => ("`max_hold` ended the lease", "; raise it"),
         Some(LeaseEnd::MissedHeartbeat) => (
@@ -167,11 +167,11 @@ fn describe_setting(setting: LongTtl) -> String {
 fn remedy(setting: LongTtl) -> &'static str {
     match setting {
         LongTtl::Asked(_) | LongTtl::Configured(_) => {
-            "for long work, let all clients use the default TTL and `auto_extend` with `max_hold`; \
+            "for long work, let all clients use the default TTL, because a held lock is extended; \
              a port that keeps its TTL needs a short `max_pause` instead, which risks a second holder"
         }
         LongTtl::Max(_) => {
-            "remove it once all clients use the default TTL and `auto_extend` with `max_hold`"
+            "remove it once all clients use the default TTL, because a held lock is extended"
         }
     }
 }

@@ -64,6 +64,19 @@ pub enum InvalidRequest {
         /// The skew that was asked for.
         skew: Duration,
     },
+    /// The period of [`once_every`](crate::Request::once_every) looks like a number of months: it is
+    /// 28 to 31 days, 58 to 61 days, and so on up to 358 to 366 days. See
+    /// [`Risk::Calendar`](crate::Risk::Calendar).
+    #[error(
+        "a period of {} days does not follow the calendar, so a monthly or yearly job can be skipped or run twice: \
+         pass the month or year to `once` as the name of the run, or accept the risk `calendar`",
+        period.as_secs() / (24 * 60 * 60)
+    )]
+    #[non_exhaustive]
+    Calendar {
+        /// The period that was asked for.
+        period: Duration,
+    },
     /// The name for [`once`](crate::Request::once) is empty.
     #[error(
         "the name of the run is empty; pass what must not repeat, such as an order's id or a date"

@@ -20,8 +20,7 @@ pub struct Clients {
     /// The groups with the asking client's key prefix come first. Within a prefix, larger groups
     /// come first.
     pub groups: Vec<ClientGroup>,
-    /// The number of connections without this library's name, which belong to releases up to 0.1.5
-    /// or to other programs.
+    /// The number of connections without this library's name, which belong to other programs.
     pub unknown_connections: usize,
     /// The masters whose connections could not be listed, by address.
     pub faults: Vec<(Arc<str>, Fault)>,

@@ -35,7 +35,7 @@ impl Incident {
     ];
 }
 
-/// Whether a lock or a job's marker survives an incident. An auto-extended lock with the builder's
+/// Whether a lock or a job's marker survives an incident. A held lock with the builder's
 /// settings survives if the holder keeps the lock and remains the only holder. A marker survives if
 /// the masters still remember the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,10 +124,11 @@ impl ForecastSettings {
 
     /// The warning for a fixed address with replicas, if `max_pause` shortens its pause.
     pub(super) fn proxy_warning(self, master: &MasterState) -> Option<String> {
-        let overlaps = master.known_setup()?.overlaps?;
+        let setup = master.known_setup()?;
+        let overlaps = setup.overlaps?;
         let is_limited =
             self.quarantine.max_pause() == Some(self.quarantine_length(overlaps.planned));
-        (is_limited && master.server.is_none()).then(|| {
+        (is_limited && master.server.is_none() && !setup.hides_replicas).then(|| {
             format!(
                 "{}: with `max_pause`, locks get two holders if the address still leads to the old \
                  primary after a failover, as a proxy does after SENTINEL FAILOVER: configure its \
@@ -151,7 +152,7 @@ const NO_QUARANTINE: &str = "a lock can get a second holder: turn `restart_quara
 const USE_THREE_MASTERS: &str = "use three independent masters";
 
 impl MasterStates {
-    /// What this incident would do to an auto-extended lock with the builder's settings. The
+    /// What this incident would do to a held lock with the builder's settings. The
     /// command `redquorum run` stops its job when a quarter of the TTL is left, so for the command,
     /// subtract a quarter of the TTL from the times in the forecast.
     ///
@@ -237,12 +238,18 @@ impl MasterStates {
     }
 
     fn forecast_planned_failover(&self) -> (Survives, String) {
-        if let Some(master) =
-            self.find_master(|setup| setup.hides_promotions && setup.overlaps.is_none())
-        {
+        let mut at_fixed_address = self
+            .masters()
+            .iter()
+            .filter(|master| master.server.is_none());
+        if let Some(master) = at_fixed_address.find(|master| {
+            master
+                .known_setup()
+                .is_some_and(|setup| setup.hides_replicas)
+        }) {
             return (
                 Survives::Unknown,
-                format!("{master} does not show replicas or promotions"),
+                format!("{} does not show replicas or promotions", master.address),
             );
         }
         let unaffected = self

@@ -142,8 +142,8 @@ impl MasterStates {
             Some(_) if setup.cluster.is_some() => "Cluster",
             Some(_) if setup.has_coordinated_failover => "Valkey Sentinel",
             Some(_) => "Redis Sentinel",
+            None if setup.hides_replicas => return None,
             None if setup.overlaps.is_some() => "One address with replicas",
-            None if setup.hides_promotions => return None,
             None if self.masters.len() > 1 => "Independent masters",
             None => "A single server",
         })

@@ -1,7 +1,7 @@
 //! Decides whether a master may vote. A new server must first wait out its *quarantine* (S13), and
 //! a server that is listed twice votes only once (S14).
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::Inherited;
 use crate::settings::LongestOverlap;
+use crate::settings::risk::Risk;
 
 /// The settings and shared state by which one `Redlock` decides which masters may vote.
 #[derive(Clone)]
@@ -27,6 +28,8 @@ pub(crate) struct Eligibility {
     /// one master logs the warning.
     pub(crate) is_quarantine_logged: Arc<AtomicBool>,
     pub(crate) key_prefix: Arc<[u8]>,
+    pub(crate) accepted_risks: BTreeSet<Risk>,
+    pub(crate) has_several_masters: bool,
 }
 
 impl Eligibility {

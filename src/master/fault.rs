@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use super::redis::ServerError;
 use crate::runtime::rounded::Rounded;
+use crate::settings::risk::Risk;
 use crate::settings::timing::SWITCHOVER_POLL;
 
 const AVOID_READ_LOCKS: &str = "use a plain lock, or Redis or Valkey";
@@ -122,6 +123,17 @@ pub enum Fault {
         /// The server's own words, and the remedy.
         cause: Arc<str>,
     },
+    /// The master was not asked for a new lock, because that lock would not be safe. Held locks are
+    /// still extended and released there. [`accept_risk`](crate::Builder::accept_risk) lifts the
+    /// refusal.
+    #[error("{cause}; or accept the risk `{risk}`")]
+    #[non_exhaustive]
+    Unsafe {
+        /// The risk to accept.
+        risk: Risk,
+        /// What can go wrong, and the remedy.
+        cause: Arc<str>,
+    },
     /// A [`fail_if_busy`](crate::Request::fail_if_busy) request has found the key of a failed
     /// attempt: its own, or a rival's in a tie. The key stays until it is released or expires.
     /// It can also be the key of a holder whose other masters are slow, down or just restarted.
@@ -190,7 +202,7 @@ impl Fault {
     pub(crate) fn cluster_node() -> Self {
         Fault::Unusable {
             cause: "it is one node of a cluster".into(),
-            remedy: "configure it under `cluster`, not `masters`",
+            remedy: "stop all clients first, then configure it under `cluster`, not `masters`",
         }
     }
 
@@ -228,6 +240,7 @@ impl Fault {
                 remedy: AVOID_READ_LOCKS,
                 ..
             }
+            | Fault::Unsafe { .. }
             | Fault::Untrusted { .. } => true,
             _ => false,
         }

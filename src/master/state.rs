@@ -116,6 +116,8 @@ pub(crate) struct Setup {
     pub(crate) overlaps: Option<Overlaps>,
     /// `INFO` does not show whether the server was promoted from a replica.
     pub(crate) hides_promotions: bool,
+    /// The server shows no replicas, but may have some, or have been one.
+    pub(crate) hides_replicas: bool,
     /// The server reports no uptime, or one that the client does not trust.
     pub(crate) hides_uptime: bool,
     /// The server's version supports coordinated failovers, in which Sentinel loses no writes.

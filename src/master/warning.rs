@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::settings::risk::Risk;
+
 /// Receives a master's address, and the topic and text of a warning about that master. The callback
 /// may run on any thread, and must not block.
 pub(crate) type WarningCallback = Arc<dyn Fn(&str, Topic, &str) + Send + Sync>;
@@ -36,7 +38,7 @@ impl fmt::Display for Warning {
 /// What a warning is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Topic {
-    /// The server may not run scripts atomically, or its `SET NX` ignores other types.
+    /// The server may grant a lock twice, or its `SET NX` ignores other types.
     Atomicity,
     /// The server can evict locks.
     Eviction,
@@ -62,6 +64,25 @@ pub enum Topic {
     Sentinels,
     /// The server can't wake waiters when a lock is released.
     Waking,
+}
+
+impl Topic {
+    /// The risk that a warning on this topic is about. `None` if the warning can't be accepted.
+    pub fn risk(self) -> Option<Risk> {
+        Some(match self {
+            Self::Atomicity => Risk::Atomicity,
+            Self::Eviction | Self::Policy => Risk::Eviction,
+            Self::Expiry => Risk::Expiry,
+            Self::Failover => Risk::Failover,
+            Self::Identity => Risk::Identity,
+            Self::Insecure => Risk::Insecure,
+            Self::KeyPrefix => Risk::KeyPrefix,
+            Self::MaxPause => Risk::MaxPause,
+            Self::Permissions | Self::Waking => Risk::Permissions,
+            Self::Sentinels => Risk::Sentinels,
+            Self::Renewal => return None,
+        })
+    }
 }
 
 /// The lower-case name, as in the log's `topic` field.

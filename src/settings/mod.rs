@@ -1,8 +1,11 @@
 //! The configuration values that a builder and a request set.
 
+pub(crate) mod risk;
 pub(crate) mod shared;
+pub mod stray;
 pub(crate) mod timing;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,6 +15,7 @@ use thiserror::Error;
 use crate::core::{
     Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quarantine, Quorum, Terms, Ttl,
 };
+use crate::settings::risk::Risk;
 use crate::settings::shared::ConfiguredMaster;
 use crate::settings::timing::{DEFAULT_TTL, DEFAULT_WAIT, SHORT_TIMEOUT};
 
@@ -39,6 +43,7 @@ pub(crate) struct Settings {
     pub(crate) counter_life: Duration,
     /// Sorted, for comparison with other clients.
     pub(crate) masters: Vec<ConfiguredMaster>,
+    pub(crate) accepted_risks: BTreeSet<Risk>,
 }
 
 impl Default for Settings {
@@ -62,6 +67,7 @@ impl Default for Settings {
             owner: None,
             counter_life: Duration::from_secs(24 * 60 * 60),
             masters: Vec::new(),
+            accepted_risks: BTreeSet::new(),
         }
     }
 }

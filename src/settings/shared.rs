@@ -82,7 +82,7 @@ impl SharedSettings {
 }
 
 /// What `CLIENT LIST` and `SLOWLOG` show of a connection, as in
-/// `redquorum/0.1.6,owner:web-1,pid:7,key_prefix:lock:,masters:3,list:5f0c81d2,quarantine:10s`.
+/// `redquorum/0.2.0,owner:web-1,pid:7,key_prefix:lock:,masters:3,list:5f0c81d2,quarantine:10s`.
 /// It has no `=`, because scripts search those replies for fields such as `id=`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionName {

@@ -49,7 +49,7 @@ async fn a_request_that_waits_because_of_its_long_ttl_says_so() {
     restart(&masters[0]);
     let request = redlock(&masters).lock(KEY).ttl(ms(900_000));
     drop(request.wait(Duration::MAX).await.unwrap());
-    for part in ["a TTL of 15 min", "`auto_extend` with `max_hold`"] {
+    for part in ["a TTL of 15 min", "because a held lock is extended"] {
         assert_eq!(log.lines_with(part).len(), 1, "{:?}", log.lines());
     }
 }

@@ -6,15 +6,18 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::{Inspection, Redlock};
+use redquorum::{Builder, Inspection, Redlock, Risk};
 
-use crate::foreign::builder;
 use crate::foreign::helpers::case::extend;
 use crate::foreign::helpers::key::kinds;
 use crate::support::client::connect;
 use crate::support::kind::Kind;
 use crate::support::shards::Shards;
 use crate::support::wait::LIMIT;
+
+fn builder(urls: &[String]) -> Builder {
+    crate::foreign::builder(urls).accept_risk(Risk::KeyPrefix)
+}
 
 /// Every request has one attempt. That after a dropped guard succeeds only if it does not overtake
 /// the release.

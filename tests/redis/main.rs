@@ -41,6 +41,7 @@ mod parity;
 mod permits;
 mod quarantine;
 mod release;
+mod risks;
 mod runtimes;
 mod scripts;
 mod several;

@@ -37,6 +37,16 @@ impl Imitation {
         replaced: &[("redis_build_id", "kvrocks_version:2.14.0")],
         ..Self::without(&["run_id", "master_replid", "master_replid2"])
     };
+    /// KeyDB numbers its versions from 6.3, which Redis never had.
+    pub const KEYDB: Self = Self {
+        replaced: &[("redis_version", "redis_version:6.3.4")],
+        ..Self::REDIS
+    };
+    /// The role does not fit into its own line.
+    pub const KEYDB_ACTIVE_REPLICA: Self = Self {
+        replaced: &[("redis_build_id", "role:active-replica")],
+        ..Self::without(&["role"])
+    };
     pub const REDIS_6_0: Self = Self::without(&["server_time_usec"]);
     pub const REDIS_6_2_6: Self = Self {
         replaced: &[("redis_version", "redis_version:6.2.6")],

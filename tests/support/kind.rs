@@ -131,5 +131,5 @@ impl Kind {
 /// How long markers, tickets and minimum holds last.
 pub const DAY: Duration = Duration::from_secs(86_400);
 
-/// The period of `OnceEvery`: the longest that there is.
-pub const PERIOD: Duration = Duration::from_secs(366 * 86_400);
+/// The period of `OnceEvery`: long, but not taken for a year.
+pub const PERIOD: Duration = Duration::from_secs(350 * 86_400);

@@ -147,12 +147,15 @@ pub async fn answer<T: redis::FromRedisValue>(server: &Server, command: &redis::
     command.query_async(&mut connection).await.ok()
 }
 
-/// A sentinel that names the server at this port as the primary, and never reaches its quorum for a
-/// failover.
+/// A sentinel that names the server at this port as the primary, and waits too long to ever replace
+/// it.
 pub async fn watching(port: u16, args: &[&str]) -> Server {
     let sentinel = Server::start_with(&[args, &["--sentinel"]].concat()).await;
-    sentinel
-        .run(&format!("SENTINEL MONITOR {GROUP} 127.0.0.1 {port} 9"))
-        .await;
+    for command in [
+        format!("SENTINEL MONITOR {GROUP} 127.0.0.1 {port} 1"),
+        format!("SENTINEL SET {GROUP} down-after-milliseconds 3600000"),
+    ] {
+        sentinel.run(&command).await;
+    }
     sentinel
 }

@@ -40,10 +40,10 @@ pub struct OnceFlags {
     /// Run at most once per period across all hosts. The others exit with 75.
     ///
     /// Periods count from the Unix epoch, so 1d is a UTC day and weeks begin on Thursday. For
-    /// months, years and local days, use --once. A failed run also uses up its period, unless
-    /// --until-success is set.
-    #[arg(long, value_name = "PERIOD", value_parser = Period::parse, group = "schedule", conflicts_with_all = CONFLICTING_FLAGS)]
-    once_per: Option<Period>,
+    /// months, years and local days, use --once: a period such as 30d is refused. A failed run also
+    /// uses up its period, unless --until-success is set.
+    #[arg(long, value_name = "PERIOD", value_parser = duration, group = "schedule", conflicts_with_all = CONFLICTING_FLAGS)]
+    once_per: Option<Duration>,
     /// Begin each period this much earlier, for hosts that start early. Default: 30s, or half the
     /// period if that is less.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "once_per")]
@@ -67,29 +67,9 @@ pub struct OnceFlags {
 }
 
 #[derive(Clone, Copy)]
-struct Period {
-    length: Duration,
-    /// Whether the user probably means a calendar month or year.
-    is_calendar: bool,
-}
-
-impl Period {
-    fn parse(text: &str) -> Result<Self, String> {
-        let length = duration(text)?;
-        let text = text.to_ascii_lowercase();
-        let mut units = text.split(|c: char| !c.is_alphabetic());
-        Ok(Self {
-            length,
-            is_calendar: (28 * DAY..=31 * DAY).contains(&length)
-                || units.any(|unit| unit.starts_with("mo") || unit.starts_with('y')),
-        })
-    }
-}
-
-#[derive(Clone, Copy)]
 enum Schedule<'a> {
     Named(&'a str),
-    Periodic(Period),
+    Periodic(Duration),
 }
 
 /// One request for a job that must not repeat.
@@ -124,25 +104,17 @@ impl<'a> OnceJob<'a> {
         }
     }
 
-    pub fn calendar_warning(&self) -> Option<&'static str> {
-        self.flags.once_per.filter(|period| period.is_calendar)?;
-        Some(
-            "--once-per counts fixed periods from 1970 (a month is 30.44 days), so a monthly or yearly job can be skipped \
-             or run twice; use --once \"$(date +%Y-%m)\" or --once \"$(date +%Y)\"",
-        )
-    }
-
     pub fn fenced(&self, request: Request<Fenced>) -> Once<Fenced> {
         self.with_flags(match self.schedule {
             Schedule::Named(name) => request.once(name, self.flags.remember),
-            Schedule::Periodic(period) => request.once_every(period.length),
+            Schedule::Periodic(period) => request.once_every(period),
         })
     }
 
     pub fn plain(&self, request: Request) -> Once {
         self.with_flags(match self.schedule {
             Schedule::Named(name) => request.once(name, self.flags.remember),
-            Schedule::Periodic(period) => request.once_every(period.length),
+            Schedule::Periodic(period) => request.once_every(period),
         })
     }
 
@@ -161,7 +133,7 @@ impl<'a> OnceJob<'a> {
     fn marker(&self) -> Vec<u8> {
         match self.schedule {
             Schedule::Named(name) => marker::named(self.lock.as_bytes(), name.as_bytes()),
-            Schedule::Periodic(Period { length, .. }) => {
+            Schedule::Periodic(length) => {
                 let skew = self.flags.skew.unwrap_or(marker::default_skew(length));
                 let start = marker::period_start(length, skew, self.requested, wall_time());
                 marker::periodic(self.lock.as_bytes(), length, start)

@@ -1,10 +1,9 @@
 //! Warns of masters that may lose a run's marker, which would let the job run twice.
 
-use redquorum::{MarkerIncident, Redlock, Survives};
+use redquorum::{MarkerIncident, Redlock, Risk, Survives};
 
 use super::{DAY, OnceJob, Schedule};
 use crate::output::Output;
-use crate::risk::Risk;
 
 impl OnceJob<'_> {
     /// Warns if the masters may lose this run's marker in a restart or a crash. The check takes a
@@ -12,8 +11,7 @@ impl OnceJob<'_> {
     /// leaves only the warning of a certain loss, and only for `--once` or a period of a day or
     /// more.
     pub async fn check_persistence(&self, redlock: &Redlock, quiet: bool, output: Output) {
-        let is_frequent =
-            matches!(self.schedule, Schedule::Periodic(period) if period.length < DAY);
+        let is_frequent = matches!(self.schedule, Schedule::Periodic(period) if period < DAY);
         let accepted = self.settings.accepted_risks();
         if accepted.contains(Risk::Persistence) || (quiet && is_frequent) {
             return;

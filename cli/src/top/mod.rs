@@ -50,7 +50,7 @@ pub struct Top {
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = settings::duration)]
     stuck_after: Duration,
     /// Locks whose name starts with this are held for ever on purpose, and never stuck. Elections
-    /// need this only up to version 0.1.5. Can be repeated.
+    /// don't need this. Can be repeated.
     #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     leader: Vec<String>,
 }
@@ -63,7 +63,6 @@ impl Top {
         let signals = signals.transpose().map_err(Shortage)?;
 
         let config = settings.config(output)?;
-        settings.warn_of_odd_prefix(output);
         let redlock = crate::client(&config)?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
         let rules = StatusRules {

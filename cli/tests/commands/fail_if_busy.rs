@@ -28,7 +28,7 @@ async fn assert_one_of_three_runs(host: &Host, flags: &str, end_outage: impl Fut
     assert_eq!(statuses, [0, 75, 75].map(Some), "{flags}: {errors:#?}");
 }
 
-const JOBS: [&str; 3] = ["", "--once a", "--once-per 366d --until-success"];
+const JOBS: [&str; 3] = ["", "--once a", "--once-per 350d --until-success"];
 
 #[tokio::test]
 async fn a_held_lock_ends_even_an_endless_wait() {

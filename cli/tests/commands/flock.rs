@@ -94,49 +94,41 @@ async fn the_ported_cron_line_of_the_manual_locks_both_its_programs() {
 const RELATIVE: &str = "is a relative path";
 
 #[tokio::test]
-async fn a_script_that_locks_its_relative_path_is_warned_despite_quiet() {
+async fn a_script_that_locks_its_relative_path_does_not_run_beside_itself() {
     let (host, _fleet) = Host::with_masters(1).await;
-    host.write("job", r#"exec redquorum run -nq "$0" -- sh idle "$1""#);
-    let path = quoted(host.path("job"));
-    let cron = host.start(&format!("sh {path} cron 2>cron.err"));
-    host.pid("cron").await;
-    let person = host.start("sh ./job person 2>person.err");
-    host.pid("person").await;
-    let warning = format!("warning: the lock's name \"./job\" {RELATIVE}");
-    host.wait_for("person.err", &warning).await;
-
-    // A host that skips the job warns only without --quiet.
-    assert_eq!(host.run("sh ./job").await.gave(75, "").err, "");
-    let skipped = host.run("redquorum run -n ./job -- true").await;
-    skipped.gave(75, &warning);
-
+    host.write("job", r#"exec redquorum run -nq "$0" -- sh $1"#);
+    let cron = host.start(&format!("sh {} idle", quoted(host.path("job"))));
+    host.pid("pid").await;
+    let person = host.run("sh ./job").await;
+    let person = person.gave(65, &format!("the lock's name \"./job\" {RELATIVE}"));
+    person.gave(65, "--accept-risk relative-name)");
     host.write("stop", "");
     assert_eq!(cron.status().await, Some(0));
-    assert_eq!(person.status().await, Some(0));
-    assert_eq!(host.read("cron.err"), "");
 }
 
 #[tokio::test]
-async fn the_warning_of_a_relative_path_changes_neither_status_nor_output() {
+async fn a_relative_name_is_refused_for_each_kind_of_lock_unless_the_risk_is_accepted() {
     let (host, _fleet) = Host::with_disks(1).await;
-    for (arguments, warnings) in [
-        ("./job", 1),
-        ("../bin/job", 1),
-        ("./job --shared", 1),
-        ("./permit --permits 2", 1),
-        ("./job --once x", 1),
-        ("./job --json --verbose", 1),
-        ("./job --json", 0),
-        ("/opt/./job", 0),
-        ("team/job", 0),
-        (".job", 0),
-        ("job --once ./x", 0),
+    for (arguments, is_refused) in [
+        ("./job", true),
+        ("../bin/job", true),
+        ("./job --shared", true),
+        ("./permit --permits 2", true),
+        ("./job --once x", true),
+        ("./job --json", true),
+        ("./job --accept-risk relative-name", false),
+        ("/opt/./job", false),
+        ("team/job", false),
+        (".job", false),
+        ("job --once ./x", false),
     ] {
-        let script = format!("redquorum run {arguments} -- sh -c 'echo hello; exit 7'");
-        let ran = host.run(&script).await.gave(7, "");
-        assert_eq!(ran.out, "hello\n");
-        let found = ran.err.matches(RELATIVE).count();
-        assert_eq!(found, warnings, "{arguments}: {ran:?}");
+        let script = format!("redquorum run {arguments} -- echo hello");
+        let ran = host.run(&script).await;
+        if is_refused {
+            ran.gave(65, RELATIVE).without("hello");
+        } else {
+            ran.gave(0, "hello").assert_no_warning();
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::support::fleet::Fleet;
 /// Each way in which a run leaves a key behind.
 const MODES: [&str; 5] = [
     "--once a",
-    "--once-per 366d",
+    "--once-per 350d",
     "--once a --until-success",
     "--min-hold 1h",
     "--min-hold 1h --permits 1",
@@ -84,7 +84,7 @@ async fn a_program_that_vanishes_during_the_wait_gives_its_run_back() {
     let (host, fleet) = host_with_programs().await;
     let holder = host.start("redquorum run job -- sh idle");
     host.pid("pid").await;
-    let waiter = host.start("redquorum run job --once-per 366d -w 1h --json -- ./bare 2>err");
+    let waiter = host.start("redquorum run job --once-per 350d -w 1h --json -- ./bare 2>err");
     fleet.wait_until_queued("job", 1).await;
     host.run("chmod -x bare; touch stop").await.gave(0, "");
     assert_eq!(holder.status().await, Some(0));
@@ -94,7 +94,7 @@ async fn a_program_that_vanishes_during_the_wait_gives_its_run_back() {
         error["error"].as_str().unwrap().starts_with("./bare: "),
         "{error}"
     );
-    assert_unused(&host, "job --once-per 366d").await;
+    assert_unused(&host, "job --once-per 350d").await;
 }
 
 #[tokio::test]

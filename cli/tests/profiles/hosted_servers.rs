@@ -146,16 +146,15 @@ async fn status_names_the_limits_of_what_is_known_of_dragonfly_and_garnet() {
             Some(read_locks),
         ),
     ] {
-        let site = Site::start(Rented::Behind(imitation), "lock:").await;
+        let mut site = Site::start(Rented::Behind(imitation), "lock:").await;
+        site.accept("atomicity");
         let failures = site.failures().await;
         let status = site.status().await;
         assert!(failures.keys().eq(&failing), "{failures:#?}");
         assert!(status.predicts().iter().eq(&failing), "{status:#?}");
         assert!(status.names(warning), "{status:#?}");
-        site.host
-            .run("redquorum run a -- true")
-            .await
-            .gave(0, warning);
+        let ran = site.host.run("redquorum run a -- true").await.gave(0, "");
+        assert_eq!(ran.err.contains(warning), failing.is_none(), "{ran:?}");
     }
 }
 
@@ -222,7 +221,8 @@ async fn a_server_without_ids_runs_jobs_without_a_token_and_a_missing_command_en
     let (host, fleet) = Host::with_masters(1).await;
     let kvrocks = Imitation::KVROCKS.in_front_of(fleet[0].addr()).await;
     for flags in ["", "--once-per 1d"] {
-        let run = format!("redquorum run a -m redis://{kvrocks} {flags} -- true");
+        let run =
+            format!("redquorum run a -m redis://{kvrocks} --accept-risk atomicity {flags} -- true");
         host.run(&run).await.gave(0, "has no fencing token");
     }
     fleet[0].run("ACL SETUSER default -hincrby").await;

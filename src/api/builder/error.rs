@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::core::{InvalidDrift, InvalidQuorum, InvalidTtl};
 use crate::master::InvalidUrl;
+use crate::settings::risk::UnknownRisk;
 use crate::settings::{InvalidRetry, InvalidTime};
 
 /// Why [`Builder::build`](crate::Builder::build) has refused a configuration.
@@ -32,6 +33,22 @@ pub enum ConfigError {
         /// What was given.
         label: String,
     },
+    /// The key prefix has characters that are probably there by mistake; see
+    /// [`Risk::OddPrefix`](crate::Risk::OddPrefix).
+    #[error(
+        "the key prefix {prefix:?} has {stray}, so a client without that can hold the same lock: \
+         correct it, or if all clients have exactly this prefix, accept the risk `odd-prefix`"
+    )]
+    #[non_exhaustive]
+    OddPrefix {
+        /// What was given.
+        prefix: String,
+        /// What is odd about it, such as "a carriage return".
+        stray: &'static str,
+    },
+    /// The setting `accept_risk` of a `Config` names a risk that does not exist.
+    #[error("accept_risk: {0}")]
+    UnknownRisk(UnknownRisk),
     /// There are no masters, too many, or the quorum is not safe.
     #[error(transparent)]
     Quorum(#[from] InvalidQuorum),

@@ -11,9 +11,10 @@ use crate::api::source::{
 use crate::core::{Drift, Quorum, Ttl};
 use crate::error::as_text;
 use crate::master::{ConnectionTimeouts, Eligibility, Network};
-use crate::settings::LongestOverlap;
+use crate::settings::risk::Risk;
 use crate::settings::shared::ConnectionName;
 use crate::settings::timing::{DEFAULT_TTL, FOR_EVER, SHORTEST_ALLOWED_TIMEOUT};
+use crate::settings::{LongestOverlap, stray};
 
 /// The maximum length of an owner label in bytes. The label is sent with each command.
 const LONGEST_OWNER: usize = 64;
@@ -47,6 +48,12 @@ impl Builder {
         check_timeout("master", settings.short_timeout())?;
         check_timeout("connect", self.connect_timeout)?;
         check_owner(settings.owner.as_deref())?;
+        if let Some(unknown) = self.unknown_risk {
+            return Err(ConfigError::UnknownRisk(unknown));
+        }
+        if !settings.accepted_risks.contains(&Risk::OddPrefix) {
+            check_prefix(&settings.key_prefix)?;
+        }
         let mut sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
         disambiguate_sentinel_groups(&mut sources)?;
         check_distinct(&sources)?;
@@ -86,6 +93,8 @@ impl Builder {
             on_warning: self.observer.warning_callback(),
             drift: settings.drift,
             key_prefix: settings.key_prefix.as_slice().into(),
+            accepted_risks: settings.accepted_risks.clone(),
+            has_several_masters: sources.len() > 1,
         };
         let timeouts = ConnectionTimeouts {
             short: settings.short_timeout(),
@@ -121,6 +130,18 @@ fn check_timeout(of: &'static str, timeout: Duration) -> Result<(), ConfigError>
         });
     }
     Ok(())
+}
+
+/// Refuses a key prefix with stray characters. They are not removed, because other clients may have
+/// them too. A prefix that is not text can't come from an env file.
+fn check_prefix(prefix: &[u8]) -> Result<(), ConfigError> {
+    match str::from_utf8(prefix).ok().and_then(stray::find_in_prefix) {
+        Some(stray) => Err(ConfigError::OddPrefix {
+            prefix: as_text(prefix),
+            stray,
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Refuses an owner label that is empty, or longer than `LONGEST_OWNER` bytes.

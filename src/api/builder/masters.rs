@@ -60,6 +60,9 @@ impl Builder {
     /// The client asks the sentinels every second, and uses the same login for the sentinels that
     /// it has learned of.
     ///
+    /// A sentinel that knows fewer sentinels than its quorum is not believed, because it may monitor
+    /// another primary than the rest of its group. So a single sentinel needs a quorum of 1.
+    ///
     /// If the sentinels announce host names, make the servers announce host names too. Otherwise a
     /// sentinel can list a server twice, and make that server a replica of itself.
     ///

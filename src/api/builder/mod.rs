@@ -12,6 +12,8 @@ mod finish;
 
 mod security;
 
+mod risks;
+
 mod tuning;
 
 use std::fmt;
@@ -22,6 +24,7 @@ use crate::api::source::MasterSource;
 use crate::coordinator::events::Observer;
 use crate::master::{CredentialSources, TlsFiles};
 use crate::settings::Settings;
+use crate::settings::risk::UnknownRisk;
 use crate::settings::timing::CONNECT_TIMEOUT;
 
 /// Builds a [`Redlock`](crate::Redlock). Add the [`masters`](Self::masters), and call
@@ -51,15 +54,16 @@ use crate::settings::timing::CONNECT_TIMEOUT;
 /// | [`max_ttl`](Self::max_ttl) | none | at least the default TTL, at most 2^62 ms |
 /// | [`restart_quarantine`](Self::restart_quarantine) | on | |
 /// | [`max_pause`](Self::max_pause) | none | above 0 |
-/// | [`survive_failover`](Self::survive_failover) | on, unless a TTL is set | |
+/// | [`survive_failover`](Self::survive_failover) | on, unless the request sets a TTL | |
 /// | [`wait`](Self::wait) | 15 s; 25 to 40 s if a master can fail over | |
 /// | [`retry`](Self::retry) | 5 ms doubling to 250 ms, any number of attempts | |
-/// | [`max_hold`](Self::max_hold) | 1 hour | |
+/// | [`max_hold`](Self::max_hold) | none | |
 /// | [`master_timeout`](Self::master_timeout) | 50 ms; up to 1 s if the result depends on the master | at least 10 ms |
 /// | [`connect_timeout`](Self::connect_timeout) | 1 s | at least 10 ms |
 /// | [`counter_life`](Self::counter_life) | 1 day | at least twice the TTL |
 /// | [`owner`](Self::owner) | none | 1 to 64 bytes |
-/// | [`key_prefix`](Self::key_prefix) | none | with the resource at most 8 KiB |
+/// | [`key_prefix`](Self::key_prefix) | none | with the resource at most 8 KiB; no [stray characters](crate::Risk::OddPrefix) |
+/// | [`accept_risk`](Self::accept_risk) | none | |
 #[derive(Clone)]
 #[must_use = "a builder does nothing until `connect` or `build` is called"]
 pub struct Builder {
@@ -75,6 +79,8 @@ pub struct Builder {
     tls: TlsFiles,
     /// The callback that `on_event` sets, for the `redquorum` command.
     observer: Observer,
+    /// Set if a `Config` has named a risk that does not exist. `build` returns this error.
+    unknown_risk: Option<UnknownRisk>,
     /// All other options. Within this value, the fields `quorum`, `drift`, `masters` and
     /// `restart_quarantine` are placeholders until `build` computes them from the fields above.
     settings: Settings,
@@ -92,6 +98,7 @@ impl Builder {
             credentials: CredentialSources::default(),
             tls: TlsFiles::default(),
             observer: Observer::default(),
+            unknown_risk: None,
             settings: Settings::default(),
         }
     }

@@ -63,7 +63,7 @@ impl Builder {
     /// server accepts writes. A process that starts later does not begin the pause again: it counts
     /// from when the first client with a limit found the server writable. Holders must put their
     /// keys back on the new server during the pause. So a client with a limit checks all its locks
-    /// in the background, even those that are not auto-extended.
+    /// in the background, even those that are not extended.
     ///
     /// A holder remains the only holder on two conditions. It must write to the new server within
     /// the limit, counted from the first write that the server accepts. And the old primary must
@@ -84,12 +84,11 @@ impl Builder {
     ///
     /// - Set the limit in all clients of a lock. A client without the limit waits out the full
     ///   pause itself, but other clients can still take its locks once their limit has passed. It
-    ///   may also fail to put the key of a guard back, because it checks a guard that is not
-    ///   auto-extended only in some cases, such as a TTL above 10 s.
+    ///   may also fail to put the key of a guard back, because it checks a guard that expires by its
+    ///   request's TTL only in some cases, such as a TTL above 10 s.
     /// - If a holder without the limit reaches the new server late, it may mistake the next
-    ///   holder's key for a stale one, and delete it. This can happen if the next holder runs
-    ///   version 0.1.4, if the server restarts twice within one lease, or if the late holder's ACL
-    ///   forbids some keys under the prefix.
+    ///   holder's key for a stale one, and delete it. This can happen if the server restarts twice
+    ///   within one lease, or if the late holder's ACL forbids some keys under the prefix.
     /// - Clients store the start and end of the pause in keys that end in `}:since`. If a client's
     ///   ACL forbids them, the limit has no effect in that client, and the client logs a warning.
     /// - Until a server has run for a request's TTL, the first client with a limit waits through

@@ -47,9 +47,8 @@ pub struct Config {
     /// How many masters must grant a lock; see [`Builder::quorum`].
     #[serde(deserialize_with = "value::count")]
     pub quorum: Option<usize>,
-    /// The time to live of a lock whose request sets none; see [`Builder::ttl`]. For "my work may
-    /// take this long", set `max_hold` instead, and use
-    /// [`auto_extend`](crate::Request::auto_extend).
+    /// How long a crashed holder blocks others; see [`Builder::ttl`]. This does not limit the work,
+    /// because a held lock is extended. For that, set `max_hold`.
     #[serde(deserialize_with = "value::duration")]
     pub ttl: Option<Duration>,
     /// The longest TTL that any client of these masters uses; see [`Builder::max_ttl`]. A server
@@ -60,8 +59,8 @@ pub struct Config {
     /// [`Duration::MAX`].
     #[serde(deserialize_with = "value::duration_or_forever")]
     pub wait: Option<Duration>,
-    /// For how long a lock is extended automatically; see [`Builder::max_hold`]. `"forever"` is
-    /// read as [`Duration::MAX`].
+    /// For how long a lock is extended; see [`Builder::max_hold`]. By default there is no limit.
+    /// `"forever"` is read as [`Duration::MAX`].
     #[serde(alias = "max_hold", deserialize_with = "value::duration_or_forever")]
     pub max_hold: Option<Duration>,
     /// How long a command waits for a master's reply; see [`Builder::master_timeout`].
@@ -79,7 +78,7 @@ pub struct Config {
     /// [`Duration::MAX`].
     #[serde(alias = "max_pause", deserialize_with = "value::duration_or_forever")]
     pub max_pause: Option<Duration>,
-    /// Whether auto-extended locks survive a planned failover; see [`Builder::survive_failover`].
+    /// Whether held locks survive a planned failover; see [`Builder::survive_failover`].
     #[serde(alias = "survive_failover", deserialize_with = "value::boolean")]
     pub survive_failover: Option<bool>,
     /// A label that identifies this client as the holder of its locks; see [`Builder::owner`].
@@ -132,9 +131,8 @@ pub struct Config {
     /// The PEM file with the private key for `tls_cert_file`.
     #[serde(alias = "tls_key_file", deserialize_with = "value::string_or_path")]
     pub tls_key_file: Option<PathBuf>,
-    /// The names of the [risks](crate::guide::cli#accepting-a-risk) that you accept, so that the
-    /// `redquorum` command does not warn of them. The library ignores this setting, but accepts it
-    /// so that the library and the command can read the same file.
+    /// The names of the [risks](crate::Risk) that you accept, such as `odd-prefix`; see
+    /// [`Builder::accept_risk`]. An unknown name makes [`Builder::build`] fail.
     #[serde(alias = "accept_risk", deserialize_with = "value::names")]
     pub accept_risk: Vec<String>,
 }
@@ -172,6 +170,9 @@ impl Config {
         }
         if let Some(cluster) = &self.cluster {
             builder = builder.cluster(&cluster.nodes, cluster.masters);
+        }
+        for name in &self.accept_risk {
+            builder = builder.accept_named_risk(name);
         }
         let certificate = self.tls_cert_file.as_ref();
         let key = self.tls_key_file.as_ref();

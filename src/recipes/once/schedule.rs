@@ -9,6 +9,8 @@ use crate::core::Ttl;
 use crate::format::marker;
 use crate::lease::target::Target;
 use crate::round::marker::{Life, Marker};
+use crate::settings::Settings;
+use crate::settings::risk::Risk;
 use crate::settings::timing::{LONGEST_PERIOD, SHORTEST_PERIOD};
 
 /// How often a job may run: once for a name, or once in each period. Wall-clock times in this file
@@ -52,7 +54,7 @@ impl Schedule {
     }
 
     /// Validates the name and `remember_for`, or the period and the skew.
-    pub(super) fn check(&self) -> Result<(), InvalidRequest> {
+    pub(super) fn check(&self, settings: &Settings) -> Result<(), InvalidRequest> {
         match *self {
             Self::Named { ref name, .. } if name.is_empty() => Err(InvalidRequest::EmptyRunName),
             Self::Named { remember_for, .. }
@@ -64,6 +66,12 @@ impl Schedule {
                 if !(SHORTEST_PERIOD..=LONGEST_PERIOD).contains(&period) || skew >= period =>
             {
                 Err(InvalidRequest::Period { period, skew })
+            }
+            Self::Periodic { period, .. }
+                if looks_like_months(period)
+                    && !settings.accepted_risks.contains(&Risk::Calendar) =>
+            {
+                Err(InvalidRequest::Calendar { period })
             }
             _ => Ok(()),
         }
@@ -122,4 +130,16 @@ impl Schedule {
             Self::Periodic { period, .. } => period,
         }
     }
+}
+
+/// Whether the period is probably meant as 1 to 12 months. Periods count from the Unix epoch, so two
+/// monthly starts can fall into one period, and one month can have two periods.
+fn looks_like_months(period: Duration) -> bool {
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+    (1..=12u32).any(|months| {
+        let shortest = 30 * months - 2;
+        let longest = 30 * months + months.div_ceil(2);
+        (shortest * DAY..=longest * DAY).contains(&period)
+    })
 }

@@ -73,7 +73,7 @@ impl<K: Kind> Once<K> {
     pub(super) async fn prepare_run(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
         let request = &self.request;
         let preparing = pin!(request.run_tracked(|activity| async {
-            self.schedule.check()?;
+            self.schedule.check(&request.coordinator.settings)?;
             let requested = request.coordinator.wall_time();
             let progress = request.begin_wait()?;
             admission::enter_early(&request.coordinator, activity, &progress).await?;

@@ -39,7 +39,7 @@ async fn the_error_and_the_manual_give_the_same_advice_for_a_long_ttl() {
     ] {
         assert_contains!(
             text,
-            "the default TTL and `auto_extend` with `max_hold`",
+            "the default TTL, because a held lock is extended",
             "`max_pause`"
         );
     }

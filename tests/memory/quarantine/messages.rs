@@ -22,7 +22,7 @@ fn assert_names(setting: &str, error: impl Display) {
         message,
         setting,
         "another 35 min",
-        "`auto_extend` with `max_hold`"
+        "because a held lock is extended"
     );
     assert!(!message.contains("longer wait"), "{message}");
 }

@@ -11,6 +11,7 @@ use crate::support::client::{
     cold, connect, patient, until_all_vote, until_health, until_healthy, until_unhealthy,
     until_warned,
 };
+use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::time::SECOND;
@@ -196,6 +197,38 @@ async fn s23_a_sentinel_of_another_group_at_a_learned_address_is_not_followed() 
     );
     group.sentinels[1].run(&monitor).await;
     until_unhealthy(&redlock, &["it has left the group"]).await;
+}
+
+/// One address leads to the group's sentinels, and to strangers that monitor an empty primary of
+/// their own under the same name.
+#[tokio::test]
+async fn s23_a_sentinel_that_knows_fewer_sentinels_than_its_quorum_is_not_believed() {
+    let check = async |(strangers, quorum): (usize, usize)| {
+        let (group, strangers) = tokio::join!(Watched::start(3), Watched::start(strangers));
+        for sentinel in group.sentinels.iter().chain(&strangers.sentinels) {
+            let set = format!("SENTINEL SET {GROUP} quorum {quorum}");
+            sentinel.run(&set).await;
+        }
+        let holder = connect(group.builder()).await;
+        let guard = holder.lock("a").auto_extend().await.unwrap();
+
+        let address = Proxy::in_front_of(strangers.sentinels[0].addr()).await;
+        let rival = cold(listing([address.url()]));
+        until_health(&rival, |states| {
+            assert!(!states.has_quorum(), "{states}");
+            let cause = format!("fewer than its quorum of {quorum}");
+            states.to_string().contains(&cause)
+        })
+        .await;
+        assert!(rival.lock("a").try_once().await.is_err());
+
+        // The client does not stay with the stranger, so it finds the group at the same address.
+        address.lead_to(group.sentinels[1].addr());
+        until_all_vote(&rival).await;
+        assert!(rival.lock("a").try_once().await.unwrap_err().is_busy());
+        guard.release().await.unwrap();
+    };
+    join_all([(1, 2), (2, 3)].map(check)).await;
 }
 
 /// A sentinel that starts takes all whom it remembers for just heard.

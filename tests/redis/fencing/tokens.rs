@@ -98,7 +98,8 @@ async fn s16_the_token_of_a_lagging_replica_that_was_promoted_is_larger() {
 async fn s16_a_replication_id_of_zeros_is_no_generation() {
     let mut server = Server::start().await;
     let url = imitated(&server, Imitation::GARNET).await;
-    let redlock = connect(support::builder().masters([url])).await;
+    let builder = support::builder().accept_risk(redquorum::Risk::Atomicity);
+    let redlock = connect(builder.masters([url])).await;
     let token = async || {
         let lock = redlock.lock("a").fenced().await.unwrap();
         let token = lock.fencing_token();

@@ -83,6 +83,7 @@ async fn missing_guarantees_are_reported() {
         ),
     ] {
         let url = imitated(&server, imitation).await;
-        until_warned(&cold(support::builder().masters([url])), warning).await;
+        let builder = support::builder().accept_risk(redquorum::Risk::Atomicity);
+        until_warned(&cold(builder.masters([url])), warning).await;
     }
 }

@@ -132,3 +132,34 @@ async fn s13_where_info_is_forbidden_the_age_counts_from_the_connection() {
     let connected = Instant::now();
     assert_pauses(&cold(short_quarantine([url])), connected).await;
 }
+
+/// The old primary goes on granting locks until it is demoted, at the very end of the overlap.
+#[tokio::test]
+async fn s13_a_server_that_would_hide_a_failover_is_taken_to_have_had_one() {
+    let check = async |imitation: Option<Imitation>| {
+        let (old, new) = tokio::join!(Server::start(), Server::start());
+        new.follow(&old).await;
+        grow_up(&new).await;
+        let promoted = Instant::now();
+        new.run("REPLICAOF NO ONE").await;
+        let url = match imitation {
+            Some(imitation) => imitated(&new, imitation).await,
+            None => limited_user(&new, "-@dangerous").await,
+        };
+        assert_promoted(&cold(long_quarantine([url])), promoted).await;
+    };
+    let hiding_ids = Imitation::without(&["master_replid2", "repl_backlog_active"]);
+    let hiding = [None, Some(hiding_ids), Some(Imitation::REDIS_CLOUD)];
+    futures::future::join_all(hiding.map(check)).await;
+}
+
+#[tokio::test]
+async fn s22_where_info_is_forbidden_a_key_has_the_margin_for_a_failover() {
+    let server = Server::start().await;
+    let url = limited_user(&server, "-@dangerous").await;
+    let builder = Redlock::builder().masters([url]).max_pause(SHORT);
+    let redlock = connect(patient(builder).ttl(LONG_TTL).survive_failover(true)).await;
+    let _guard = redlock.lock("a").auto_extend().await.unwrap();
+    let life = Duration::from_millis(server.ask("PTTL a").await);
+    assert!(life > LONG_TTL, "{life:?}");
+}

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use redquorum::Wait;
+use redquorum::{Builder, Risk, Wait};
 use tokio::process::Command;
 
 use crate::support::client::{cold, connect, patient, until_health};
@@ -13,8 +13,13 @@ use crate::support::server::Server;
 use crate::support::wait::{LONG_TTL, finished};
 use crate::support::{self, inspect};
 
+fn accepting() -> Builder {
+    let builder = support::builder().accept_risk(Risk::Atomicity);
+    builder.accept_risk(Risk::Identity)
+}
+
 async fn assert_grants_only_exclusive_locks(url: &str) {
-    let builder = patient(support::builder().masters([url]));
+    let builder = patient(accepting().masters([url]));
     // The first request of a new client is queued before the server is known.
     for redlock in [cold(builder.clone()), connect(builder).await] {
         let reading = redlock.lock("a").shared().wait(Wait::Forever);
@@ -48,7 +53,7 @@ async fn a_quorum_of_other_masters_grants_and_extends_a_read_lock() {
         "redis://{}",
         Imitation::KVROCKS.in_front_of(fleet[0].addr()).await
     );
-    let redlock = connect(patient(support::builder().masters(urls))).await;
+    let redlock = connect(patient(accepting().masters(urls))).await;
     let share = redlock.lock("a").shared().await.unwrap();
     share.extend(LONG_TTL).await.unwrap();
     redlock.settled().await;
@@ -72,7 +77,7 @@ async fn long_real_kvrocks_grants_no_read_lock() {
         .spawn()
         .expect("Kvrocks is installed");
     let url = format!("redis://127.0.0.1:{}", port.number());
-    let observer = cold(support::builder().masters([&url]));
+    let observer = cold(accepting().masters([&url]));
     until_health(&observer, |states| states.voting() == 1).await;
     assert_grants_only_exclusive_locks(&url).await;
 }

@@ -99,18 +99,23 @@ async fn each_variable_gives_the_clean_result_or_names_the_cause() {
 }
 
 #[tokio::test]
-async fn an_odd_key_prefix_is_used_as_it_is_and_shown_in_a_warning() {
+async fn an_odd_key_prefix_is_refused_and_if_accepted_is_used_as_it_is() {
     let (host, fleet) = Host::with_masters(1).await;
     let prefixes = FORMS.map(|(before, after, _)| format!("{before}lock:{after}"));
     let others = ["\r", "\"\"", "my lock:", "\u{feff}lock:", "lock:\u{a0}"];
     for prefix in prefixes.iter().map(String::as_str).chain(others) {
-        let shown = format!("warning: the key prefix {prefix:?} has ");
-        let run = "redquorum run a --quiet --min-hold 1h -- true";
-        let ran = with_variable(&host, "KEY_PREFIX", prefix, run).await;
-        ran.gave(0, &shown).gave(0, "REDQUORUM_KEY_PREFIX");
-        assert!(fleet[0].get(format!("{prefix}a")).await.is_some());
+        let shown = format!("the key prefix {prefix:?} has ");
+        let run = "run a --quiet --min-hold 1h -- true";
+        let ran = with_variable(&host, "KEY_PREFIX", prefix, &format!("redquorum {run}")).await;
+        ran.gave(65, &shown).gave(65, "REDQUORUM_KEY_PREFIX");
+        assert_eq!(fleet[0].get(format!("{prefix}a")).await, None);
         let strict = with_variable(&host, "KEY_PREFIX", prefix, STRICT).await;
-        strict.gave(78, &shown).gave(78, ",odd-prefix)");
+        strict.gave(65, &shown).gave(65, ",odd-prefix)");
+
+        let accepted = format!("redquorum --accept-risk odd-prefix {run}");
+        let ran = with_variable(&host, "KEY_PREFIX", prefix, &accepted).await;
+        ran.gave(0, "").assert_no_warning();
+        assert!(fleet[0].get(format!("{prefix}a")).await.is_some());
     }
     for prefix in [
         "lock:",
@@ -127,28 +132,25 @@ async fn an_odd_key_prefix_is_used_as_it_is_and_shown_in_a_warning() {
 }
 
 #[tokio::test]
-async fn each_subcommand_warns_of_an_odd_key_prefix_unless_it_is_accepted() {
+async fn each_subcommand_refuses_an_odd_key_prefix_unless_it_is_accepted() {
     let (host, _fleet) = Host::with_masters(1).await;
     let config = host.read("config.toml") + "key-prefix = 'lock: '";
     host.write("config.toml", config);
     let warning = r#"the key prefix "lock: " has"#;
     for command in ["run a -- true", "who a", "list", "unlock a -y", "top -n 1"] {
         let ran = host.run(&format!("redquorum {command}")).await;
-        let ran = ran.gave(0, "the config file");
+        let ran = ran.gave(65, "the config file");
         assert_eq!(ran.err.matches(warning).count(), 1, "{command}: {ran:?}");
         let accepted = format!("redquorum --accept-risk odd-prefix {command}");
         host.run(&accepted).await.gave(0, "").without(warning);
     }
     let accepted = host.run(&format!("{STRICT},odd-prefix")).await;
     assert_eq!(accepted.gave(0, warning).err, "");
-    let json = host.run(&format!("{STRICT} --json")).await.json();
-    assert_eq!(json["unaccepted"][0]["risk"], "odd-prefix");
-    assert_eq!(json["unaccepted"][0]["warning"], json["warnings"][0]);
 }
 
 #[tokio::test]
-async fn a_key_prefix_with_unexpanded_or_invisible_parts_gets_a_warning() {
-    let (host, fleet) = Host::with_masters(1).await;
+async fn a_key_prefix_with_unexpanded_or_invisible_parts_is_refused() {
+    let (host, _fleet) = Host::with_masters(1).await;
     let mut missed = Vec::new();
     for (prefix, cause) in [
         ("${APP}:lock:", "an unexpanded variable"),
@@ -164,26 +166,10 @@ async fn a_key_prefix_with_unexpanded_or_invisible_parts_gets_a_warning() {
     ] {
         let run = "redquorum run a --min-hold 1h -- true";
         let ran = with_variable(&host, "KEY_PREFIX", prefix, run).await;
-        assert!(fleet[0].get(format!("{prefix}a")).await.is_some());
         let shown = format!("the key prefix {prefix:?} has {cause}");
-        if !(ran.err.contains(&shown) && ran.err.is_ascii()) {
+        if !(ran.status == Some(65) && ran.err.contains(&shown) && ran.err.is_ascii()) {
             missed.push(prefix);
         }
     }
     assert!(missed.is_empty(), "{missed:?}");
-}
-
-#[tokio::test]
-async fn with_json_the_host_that_runs_the_job_warns_of_an_odd_key_prefix() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    let run = "redquorum run a -n --min-hold 1h --json -- true";
-    let json = with_variable(&host, "KEY_PREFIX", "lock:\r", run)
-        .await
-        .json();
-    assert!(json["notice"].as_str().unwrap().contains("odd-prefix)"));
-    // A refusal stays the only object.
-    let json = with_variable(&host, "KEY_PREFIX", "lock:\r", run)
-        .await
-        .json();
-    assert!(json["error"].is_string());
 }

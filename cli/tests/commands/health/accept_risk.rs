@@ -1,4 +1,4 @@
-//! `--accept-risk` hides a warning of `run`. `strict` has its effect on `status --strict`.
+//! `--accept-risk` lifts a refusal of `run`, or hides a warning. `strict` has its effect on `status --strict`.
 
 use crate::shell::{Host, Ran};
 use crate::support::fleet::Fleet;
@@ -7,11 +7,9 @@ use crate::support::imitation::Imitation;
 const CACHE: &[&str] = &["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"];
 
 /// Each risk, with words of its warning.
-const RISKS: [(&str, &str); 5] = [
-    ("atomicity", "are not atomic"),
-    ("calendar", "counts fixed periods"),
+const RISKS: [(&str, &str); 3] = [
     ("eviction", "can evict locks"),
-    ("identity", "can't be identified"),
+    ("identity", "lacks replication ids"),
     ("persistence", "may forget this run"),
 ];
 
@@ -25,15 +23,11 @@ fn warnings(ran: &Ran) -> Vec<&'static str> {
 
 #[tokio::test]
 async fn each_warning_names_the_flag_that_hides_it_and_no_other() {
-    let fleet = Fleet::start_with(3, CACHE).await;
-    let garnet = Imitation::GARNET.in_front_of(fleet[0].addr()).await;
-    let kvrocks = Imitation::KVROCKS.in_front_of(fleet[1].addr()).await;
-    let urls = [garnet, kvrocks, fleet[2].addr()].map(|address| format!("redis://{address}"));
-    let host = Host::new(&urls);
-    // A run could otherwise end before it has heard from the third master.
-    host.write("config.toml", host.read("config.toml") + "quorum = 3");
+    let fleet = Fleet::start_with(1, CACHE).await;
+    let dragonfly = Imitation::DRAGONFLY.in_front_of(fleet[0].addr()).await;
+    let host = Host::new(&[format!("redis://{dragonfly}")]);
     let run = async |job: &str, flags: &str| {
-        let script = format!("redquorum run {job} --once-per 30d {flags} -- true");
+        let script = format!("redquorum run {job} --once-per 1d {flags} -- true");
         host.run(&script).await
     };
     let all = RISKS.map(|(name, _)| name);
@@ -109,7 +103,8 @@ async fn an_unknown_risk_is_refused_with_the_known_ones() {
         host.read("config.toml") + "accept-risk = ['hunter2']",
     );
     let known = "atomicity, calendar, eviction, expiry, failover, identity, insecure, key-prefix, \
-                 max-pause, no-quarantine, odd-prefix, permissions, persistence, sentinels";
+                 max-pause, no-quarantine, odd-prefix, permissions, persistence, \
+                 relative-name, sentinels";
     for (command, status, place) in [
         ("redquorum --accept-risk eviction,all", 2, "--accept-risk"),
         ("REDQUORUM_ACCEPT_RISK=all redquorum", 2, "'all'"),
@@ -120,4 +115,54 @@ async fn an_unknown_risk_is_refused_with_the_known_ones() {
             .gave(status, known)
             .without("hunter2");
     }
+    let config: redquorum::Config = toml::from_str(&host.read("bad.toml")).unwrap();
+    let error = config.builder().build().unwrap_err().to_string();
+    assert!(
+        error.contains(known) && !error.contains("hunter2"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn one_config_file_lifts_a_refusal_in_the_command_and_in_the_library() {
+    let fleet = Fleet::start(1).await;
+    for imitation in [
+        Imitation::GARNET,
+        Imitation::KVROCKS,
+        Imitation::KEYDB_ACTIVE_REPLICA,
+    ] {
+        let address = imitation.in_front_of(fleet[0].addr()).await;
+        let host = Host::new(&[format!("redis://{address}")]);
+        let connect = async || {
+            let config: redquorum::Config = toml::from_str(&host.read("config.toml")).unwrap();
+            config.builder().connect().await
+        };
+        for flags in ["", "-n -q", "--once a", "--permits 2"] {
+            let run = format!("redquorum run job {flags} -- echo hello");
+            let ran = host.run(&run).await.without("hello");
+            let ran = ran.gave(69, "--accept-risk atomicity)");
+            assert_eq!(ran.err.matches("atomicity").count(), 1, "{ran:?}");
+        }
+        assert!(connect().await.unwrap_err().is_permanent());
+
+        let accepted = host.read("config.toml") + "accept-risk = ['atomicity']";
+        host.write("config.toml", accepted);
+        let ran = host.run("redquorum run job -- echo hello").await;
+        ran.gave(0, "hello")
+            .without("risk: --accept-risk atomicity)");
+        connect().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_printed_unlock_command_keeps_the_accepted_risks() {
+    let (host, _fleet) = Host::with_disks(1).await;
+    let flags = "--key-prefix 'my lock:' --accept-risk odd-prefix";
+    let run = format!("redquorum run job {flags} --once a -- false");
+    let failed = host.run(&run).await.gave(1, "redquorum unlock");
+    let advice = &failed.err[failed.err.rfind("redquorum unlock").unwrap()..];
+    host.run(&format!("{} --yes", advice.trim()))
+        .await
+        .gave(0, "");
+    host.run(&run).await.gave(1, "");
 }

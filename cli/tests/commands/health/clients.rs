@@ -351,7 +351,7 @@ async fn many_processes_take_one_line_and_json_has_them_all() {
         lines[1].starts_with("  127.0.0.1, web-01, web-02 +61: "),
         "{lines:#?}"
     );
-    assert!(lines[2].starts_with("  unknown connections"), "{lines:#?}");
+    assert!(lines[2].starts_with("  connections of other"), "{lines:#?}");
 
     let mut json = host.run("redquorum status --json").await.json();
     let processes = json["clients"][0]["processes"].take();

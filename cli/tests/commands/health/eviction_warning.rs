@@ -25,7 +25,7 @@ async fn run_warns_once_of_a_master_that_can_evict() {
         ("a", 1),
         ("b --shared", 1),
         ("c --verbose", 1),
-        ("d --once-per 366d --quiet", 1),
+        ("d --once-per 350d --quiet", 1),
         ("e --min-hold 1h --quiet", 1),
         ("f --quiet", 0),
         ("g --json", 0),

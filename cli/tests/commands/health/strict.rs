@@ -135,14 +135,14 @@ async fn the_risks_of_a_server_are_accepted_by_name() {
     }
 
     let (host, fleet) = Host::with_masters(1).await;
-    for (imitation, risk) in [
-        (Imitation::DRAGONFLY, "identity"),
-        (Imitation::GARNET, "atomicity"),
+    for (imitation, risk, status) in [
+        (Imitation::DRAGONFLY, "identity", 78),
+        (Imitation::GARNET, "atomicity", 69),
     ] {
         let address = imitation.in_front_of(fleet[0].addr()).await;
         let host = Host::new(&[format!("redis://{address}")]);
         let ran = host.run(STRICT).await;
-        ran.gave(78, &format!("--accept-risk {risk})"));
+        ran.gave(status, &format!("--accept-risk {risk})"));
     }
     fleet[0].run("ACL SETUSER default -hincrby").await;
     assert_needs(&host, "permissions").await;
@@ -171,10 +171,14 @@ async fn the_risks_of_a_failover_are_accepted_by_name() {
 }
 
 #[tokio::test]
-async fn min_replicas_to_write_is_no_protection_before_redis_6_2_7() {
+async fn min_replicas_to_write_is_no_protection_before_redis_6_2_7_or_on_keydb() {
     let fleet = Fleet::start(2).await;
     let mut hosts = Vec::new();
-    for imitation in [Imitation::REDIS_6_2_6, Imitation::REDIS_6_2_7] {
+    for imitation in [
+        Imitation::REDIS_6_2_6,
+        Imitation::REDIS_6_2_7,
+        Imitation::KEYDB,
+    ] {
         let address = imitation.in_front_of(fleet[0].addr()).await;
         hosts.push(Host::new(&[format!("redis://{address}")]));
     }
@@ -188,9 +192,11 @@ async fn min_replicas_to_write_is_no_protection_before_redis_6_2_7() {
         hosts[1].run(&strict).await.status == Some(0)
     })
     .await;
-    let old = hosts[0].run(&strict).await;
-    old.gave(78, "Before Redis 6.2.7, min-replicas-to-write does not");
-    assert_needs(&hosts[0], "failover").await;
+    for host in [&hosts[2], &hosts[0]] {
+        let ran = host.run(&strict).await;
+        ran.gave(78, "min-replicas-to-write does not prevent that");
+        assert_needs(host, "failover").await;
+    }
 }
 
 #[tokio::test]

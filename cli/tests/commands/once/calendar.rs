@@ -4,14 +4,15 @@ use super::run;
 use crate::shell::Host;
 
 #[tokio::test]
-async fn a_period_of_months_or_years_warns() {
+async fn a_period_of_months_or_years_is_refused_unless_the_risk_is_accepted() {
     let (host, _fleet) = Host::with_disks(1).await;
-    for period in ["1month", "'3 Months'", "1y", "28d", "4w", "31d"] {
+    for period in ["1month", "'3 Months'", "1y", "28d", "4w", "31d", "365d"] {
         let job = format!("{period} --once-per {period}");
         let ran = run(&host, &format!("{job} -q -- true")).await;
-        ran.gave(0, "use --once \"$(date");
-        let skipped = run(&host, &format!("{job} -q -- true")).await;
-        assert_eq!(skipped.gave(75, "").err, "");
+        let ran = ran.gave(65, "use --once \"$(date");
+        ran.gave(65, "--accept-risk calendar)");
+        let accepted = run(&host, &format!("{job} --accept-risk calendar -- true")).await;
+        accepted.gave(0, "").assert_no_warning();
     }
     for period in ["1m", "5min", "1day", "1w", "27d", "32d"] {
         let ran = run(&host, &format!("job --once-per {period} -- true")).await;

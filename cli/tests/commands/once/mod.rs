@@ -20,9 +20,9 @@ use crate::support::proxy::Flow;
 /// Each kind of schedule, with and without `--until-success`.
 const MODES: [&str; 4] = [
     "--once a:%3A",
-    "--once-per 366d",
+    "--once-per 350d",
     "--once a:%3A --until-success",
-    "--once-per 366d --skew 1h --until-success",
+    "--once-per 350d --skew 1h --until-success",
 ];
 
 pub async fn run(host: &Host, arguments: &str) -> Ran {
@@ -143,7 +143,7 @@ async fn p2_one_of_six_hosts_runs_the_job_beside_a_hung_master() {
     }
     fleet[2].stop();
     for job in 0..5 {
-        let line = format!("run job{job} --once-per 366d --wait 0s -- echo runs");
+        let line = format!("run job{job} --once-per 350d --wait 0s -- echo runs");
         let hosts = join_all((0..6).map(async |number| {
             // Hosts are close to different masters, so votes are often split.
             let mut urls = fleet.urls();

@@ -21,7 +21,7 @@ async fn a_success_that_is_not_recorded_is_reported_despite_quiet() {
 async fn quiet_reports_a_job_that_an_earlier_run_blocks() {
     let (host, fleet) = Host::with_masters(3).await;
     in_each_mode(async |job, name| {
-        let earlier = job.replace("a:%3A", "earlier").replace("366d", "365d");
+        let earlier = job.replace("a:%3A", "earlier").replace("350d", "349d");
         let _hung = host.start(&format!(
             "redquorum run {earlier} --owner h1 -- sh idle {name}"
         ));

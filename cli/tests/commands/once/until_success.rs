@@ -145,7 +145,7 @@ async fn a_cancelled_run_is_no_success_although_its_program_exits_with_0() {
     for (signal, flags, status) in [
         (Signal::TERM, "--once a", 143),
         (Signal::INT, "--once b --quiet", 130),
-        (Signal::TERM, "--once-per 366d --single-child --json", 143),
+        (Signal::TERM, "--once-per 350d --single-child --json", 143),
     ] {
         host.write("pid", "");
         let job = format!("job {flags} --until-success --done-exit-code 0 --");

@@ -9,7 +9,7 @@ use crate::support::fleet::Fleet;
 use crate::support::process::is_running;
 use crate::support::wait::eventually;
 
-const WARNS_WITH_LONG_TTL: &str = "--once-per 30d --ttl 1h";
+const WARNS_WITH_LONG_TTL: &str = "--once-per 1d --ttl 1h";
 
 /// The program, and a child that only the supervisor or the watchdog can end.
 const FAMILY: &str = "sh sleeper child & . ./sleeper";

@@ -77,6 +77,11 @@ impl Site {
         site
     }
 
+    pub fn accept(&mut self, risk: &str) {
+        self.settings += &format!("accept-risk = '{risk}'\n");
+        self.write_config();
+    }
+
     fn write_config(&self) {
         self.host.write(
             "config.toml",

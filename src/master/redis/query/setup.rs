@@ -14,7 +14,7 @@ use crate::master::{ClusterSetup, Persistence, Setup, Topic};
 
 const TWO_PRIMARIES: &str = "if its address leads to a promoted replica and to this server as a primary, a lock can get two holders";
 
-const SETTING_IGNORED: &str = "Before Redis 6.2.7, min-replicas-to-write does not prevent that, because the scripts that \
+const SETTING_IGNORED: &str = "Before Redis 6.2.7 and on KeyDB, min-replicas-to-write does not prevent that, because the scripts that \
     extend locks ignore it";
 
 const SINGLE_SHARD_WARNING: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
@@ -63,7 +63,9 @@ pub(crate) async fn read(
                 "{TWO_PRIMARIES}: configure its sentinels, or set min-replicas-to-write to {needed}"
             ),
             (true, true) => {
-                format!("{TWO_PRIMARIES}. {SETTING_IGNORED}: upgrade Redis, and set it to {needed}")
+                format!(
+                    "{TWO_PRIMARIES}. {SETTING_IGNORED}: use a newer Redis, and set it to {needed}"
+                )
             }
             (false, true) if setup.needs_replicas => {
                 format!("{SINGLE_SHARD_WARNING}. {SETTING_IGNORED}")

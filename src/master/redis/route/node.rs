@@ -180,6 +180,15 @@ impl QueryWorker {
                 }));
                 return Err(self.timeout_fault());
             };
+            // Close the connection to a stranger, because the address may lead to the group's
+            // sentinels too. The dial counts as wasted, so the next ones back off.
+            let peers = response
+                .as_ref()
+                .ok()
+                .and_then(|response| response.peers.as_deref());
+            if let Some(fault) = peers.and_then(Peers::stranger_fault) {
+                return Err(fault.into());
+            }
             // The server may have closed a reused connection, or its token may have expired.
             let is_lost = matches!(&response, Err(error) if !is_server_reply(error) || faults::is_login_error(error));
             self.connection = (!is_lost).then_some((connection, None));
@@ -253,8 +262,8 @@ impl DiscoveryQuery {
                     .zip(replicas)
                     .and_then(|(sentinels, replicas)| Peers::parse(&sentinels, &replicas));
                 // Send `SENTINEL MASTER` only if needed, because an ACL logs each refusal.
-                if let Some(peers) = peers.as_mut().filter(|peers| peers.may_hide_replicas()) {
-                    peers.count_hidden_replicas(
+                if let Some(peers) = peers.as_mut().filter(|peers| peers.needs_group_details()) {
+                    peers.add_group_details(
                         connection.ask_optional(about("MASTER")).await?.as_ref(),
                     );
                 }

@@ -7,6 +7,7 @@ use ::redis::{Value, from_redis_value_ref};
 
 use super::endpoint::Address;
 use crate::core::Contact;
+use crate::master::Fault;
 use crate::settings::timing::{SCHEDULING_DELAY, SENTINEL_HEARD_WITHIN};
 
 /// One entry of `SENTINEL SENTINELS` or `SENTINEL REPLICAS`.
@@ -21,6 +22,9 @@ pub(super) struct Peers {
     pub(super) down_after: Option<Duration>,
     /// How many replicas the sentinel lists. It omits those with `replica-announced no`.
     listed_replicas: usize,
+    /// How many sentinels must agree that the primary is down. `None` unless `SENTINEL MASTER` has
+    /// shown it.
+    quorum: Option<usize>,
 }
 
 pub(super) struct Peer {
@@ -59,12 +63,30 @@ impl Peers {
             sentinels,
             down_after,
             listed_replicas: replicas.len(),
+            quorum: None,
         })
+    }
+
+    /// Whether the verdict on this sentinel depends on its reply to `SENTINEL MASTER`.
+    pub(super) fn needs_group_details(&self) -> bool {
+        self.may_hide_replicas() || !self.contact.has_met_group(usize::MAX)
+    }
+
+    /// The fault of a sentinel that has not met its group, and so is not believed (S23).
+    pub(super) fn stranger_fault(&self) -> Option<Fault> {
+        let quorum = self
+            .quorum
+            .filter(|quorum| !self.contact.has_met_group(*quorum))?;
+        Some(Fault::unreachable(format!(
+            "the number of sentinels that it knows is {}, fewer than its quorum of {quorum}, so it may monitor another \
+             primary than they do (give all sentinels the same primary, or lower the quorum if there are no others)",
+            self.contact.sentinels
+        )))
     }
 
     /// Whether the sentinel's unlisted replicas must be counted. That is so if the sentinel lists
     /// no replica, or if its reply is trusted only because the sentinel reaches all replicas.
-    pub(super) fn may_hide_replicas(&self) -> bool {
+    fn may_hide_replicas(&self) -> bool {
         let without = Contact {
             hears_all_replicas: false,
             ..self.contact
@@ -72,16 +94,16 @@ impl Peers {
         self.listed_replicas == 0 || self.contact.is_informed() && !without.is_informed()
     }
 
-    /// Clears `hears_all_replicas` if there are unlisted replicas, which can be promoted too.
-    /// `primary` is the reply to `SENTINEL MASTER`, which counts all replicas. Without that reply,
-    /// at least one replica is assumed.
-    pub(super) fn count_hidden_replicas(&mut self, primary: Option<&Value>) {
+    /// Reads the quorum from the reply to `SENTINEL MASTER`, and clears `hears_all_replicas` if that
+    /// reply counts unlisted replicas, which can be promoted too. Without the reply, at least one
+    /// replica is assumed.
+    pub(super) fn add_group_details(&mut self, primary: Option<&Value>) {
         let fields: Option<PeerFields> = primary.and_then(|reply| from_redis_value_ref(reply).ok());
         let fields = fields.unwrap_or_default();
         self.down_after = millis(&fields, "down-after-milliseconds").or(self.down_after);
-        let known = fields
-            .get("num-slaves")
-            .and_then(|count| count.parse().ok());
+        let count = |name| fields.get(name).and_then(|count| count.parse().ok());
+        self.quorum = count("quorum");
+        let known = count("num-slaves");
         self.contact.hears_all_replicas &= known.unwrap_or(1) <= self.listed_replicas;
     }
 }

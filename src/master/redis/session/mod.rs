@@ -214,6 +214,9 @@ impl Session {
             self.end(Cause::Unconfirmed);
             return Some(Fault::unreachable(Cause::Unconfirmed.to_string()));
         }
+        if let Some(hazard) = self.master_info.hazard_refusal(&self.status, action) {
+            return Some(hazard);
+        }
         if action.uses_counter() && self.status.generation.is_none() {
             return Some(Fault::NoGeneration);
         }

@@ -12,8 +12,8 @@ use crate::master::redis::wire::sanitize::sanitize;
 use crate::master::{Persistence, Setup, Topic};
 use crate::settings::timing::LONGEST_SERVER_STARTUP;
 
-const UNIDENTIFIED_WARNING: &str = "it can't be identified, so a failover or a second address of it can give a lock two holders. \
-    Each new connection waits out a quarantine, fenced locks and elections fail, and `redquorum run` has no fencing token: \
+const UNIDENTIFIED_WARNING: &str = "it can't be identified, so a lock can get two holders if its address moves and the old server \
+    keeps running. Each new connection waits as after a failover, fenced locks and elections fail, and `redquorum run` has no fencing token: \
     allow +info, undo a renaming of INFO, or use a server with a run_id";
 
 const HIDDEN_PROMOTIONS_WARNING: &str = "its INFO lacks replication ids, so a promotion can go unnoticed and give a lock two \
@@ -24,6 +24,9 @@ const GARNET_WARNING: &str = "Garnet's scripts are not atomic by default, so a l
 
 const OTHER_TYPES_WARNING: &str = "its SET NX ignores keys of other types, so read locks fail here, and a lock can destroy \
     a hash or set of the same name: give the locks a key prefix that no other data has";
+
+const ACTIVE_REPLICA_WARNING: &str = "it is an active replica of KeyDB, so it and its peers can each grant the same lock: \
+    use a server without active replication";
 
 /// The `maxmemory_policy` that Dragonfly reports when it runs with `--cache_mode`.
 const CACHE_MODE: &str = "eviction";
@@ -64,6 +67,8 @@ pub(crate) struct Info {
     /// The server is Valkey 8 or later, where `lazyfree-lazy-expire` is on by default.
     pub(super) unlinks_by_default: bool,
     pub(super) is_garnet: bool,
+    /// The server is a KeyDB that accepts writes, and also copies those of another server.
+    pub(super) is_active_replica: bool,
     /// `SET NX` succeeds although a key of another type exists. Kvrocks and Garnet 2 then destroy
     /// that key, and Garnet 1 keeps both.
     pub(super) ignores_other_types: bool,
@@ -85,7 +90,7 @@ pub(crate) struct Info {
     pub(super) replica_lines: Vec<ReplicaLine>,
     /// `min-replicas-to-write` is set.
     pub(super) needs_replicas: bool,
-    /// The server is a Redis before 6.2.7, whose scripts write in spite of `min-replicas-to-write`.
+    /// The server's scripts write in spite of `min-replicas-to-write`, as before Redis 6.2.7.
     pub(crate) scripts_ignore_min_replicas: bool,
 }
 
@@ -145,12 +150,10 @@ impl Info {
         } else if self.hides_promotions {
             warnings.push((Topic::Identity, HIDDEN_PROMOTIONS_WARNING.into()));
         }
-        if self.is_garnet {
-            let both = format!("{GARNET_WARNING}. Also, {OTHER_TYPES_WARNING}");
-            warnings.push((Topic::Atomicity, both.into()));
-        } else if self.ignores_other_types {
-            warnings.push((Topic::Atomicity, OTHER_TYPES_WARNING.into()));
-        }
+        warnings.extend(
+            self.atomicity_warning()
+                .map(|text| (Topic::Atomicity, text)),
+        );
         if self.eviction_policy.as_deref() == Some(CACHE_MODE) {
             let warning = "its cache mode can evict locks: start it without --cache_mode";
             warnings.push((Topic::Eviction, warning.into()));
@@ -167,11 +170,23 @@ impl Info {
         warnings
     }
 
+    /// Why the server may grant a lock twice, or let a lock destroy other data.
+    pub(super) fn atomicity_warning(&self) -> Option<Arc<str>> {
+        if self.is_active_replica {
+            Some(ACTIVE_REPLICA_WARNING.into())
+        } else if self.is_garnet {
+            Some(format!("{GARNET_WARNING}. Also, {OTHER_TYPES_WARNING}").into())
+        } else {
+            self.ignores_other_types.then(|| OTHER_TYPES_WARNING.into())
+        }
+    }
+
     /// The part of a set-up that `INFO` shows.
     pub(crate) fn setup(&self) -> Setup {
         let evicts = self.eviction_policy.is_some();
         Setup {
             hides_promotions: self.hides_promotions,
+            hides_replicas: self.hides_promotions && !self.has_replicas,
             hides_uptime: self.uptime.is_none(),
             has_coordinated_failover: self.has_coordinated_failover,
             replicas: self.replicas,
@@ -287,6 +302,7 @@ impl Info {
             has_coordinated_failover: valkey_major >= Some(9),
             unlinks_by_default: valkey_major >= Some(8),
             is_garnet,
+            is_active_replica: fields.get("role") == Some(&"active-replica"),
             ignores_other_types: is_garnet || is_kvrocks,
             is_sentinel: mode == Some(&"sentinel"),
             is_cluster_node: mode == Some(&"cluster"),
@@ -308,7 +324,7 @@ impl Info {
                 .map(|line| ReplicaLine::parse(line, has_redis_code))
                 .collect(),
             needs_replicas: fields.contains_key("min_slaves_good_slaves"),
-            scripts_ignore_min_replicas: version.is_some_and(|version| version < [6, 2, 7]),
+            scripts_ignore_min_replicas: version.is_some_and(predates_redis_6_2_7),
             eviction_policy: policy
                 .filter(|policy| {
                     policy.starts_with("volatile-")
@@ -318,6 +334,11 @@ impl Info {
                 .map(sanitize),
         }
     }
+}
+
+/// Redis never had a version 6.3. That is KeyDB, which branched off before 6.2.7.
+fn predates_redis_6_2_7(version: [u32; 3]) -> bool {
+    version < [6, 2, 7] || matches!(version, [6, 3, _])
 }
 
 fn parse_version(text: &str) -> Option<[u32; 3]> {

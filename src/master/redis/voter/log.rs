@@ -1,6 +1,6 @@
 //! Logs the warnings about one master, once per `Redlock` however many connections there are.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -13,6 +13,7 @@ use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
 use crate::runtime::rounded::Rounded;
+use crate::settings::risk::Risk;
 use crate::settings::timing::INCIDENT_ENDS_AFTER;
 
 /// Users' log filters may name this target, so it does not follow the module's path.
@@ -21,6 +22,7 @@ const TARGET: &str = "redquorum::master::redis::server_info::log";
 pub(crate) struct MasterLog {
     master: Arc<str>,
     on_warning: WarningCallback,
+    accepted_risks: BTreeSet<Risk>,
     /// Whether a quarantine after an outage has been logged. All masters share this flag.
     is_quarantine_logged: Arc<AtomicBool>,
     warned_topics: Inherited<HashSet<Topic>>,
@@ -80,16 +82,20 @@ impl MasterLog {
         Self {
             master,
             on_warning: eligibility.on_warning.clone(),
+            accepted_risks: eligibility.accepted_risks.clone(),
             is_quarantine_logged: eligibility.is_quarantine_logged.clone(),
             warned_topics: Inherited::default(),
             vote: PerProcess::new(),
         }
     }
 
-    /// Reports the first warning on each topic.
+    /// Reports the first warning on each topic, unless its risk is accepted.
     pub(crate) fn warn(&self, topic: Topic, warning: &str) {
+        let is_accepted = topic
+            .risk()
+            .is_some_and(|risk| self.accepted_risks.contains(&risk));
         let is_first = lock(&self.warned_topics).insert(topic);
-        if is_first {
+        if is_first && !is_accepted {
             let master = &self.master;
             log!(
                 WARN,

@@ -3,6 +3,7 @@
 //! compares the server with those seen before. `switchover.rs` and `pause.rs` shorten the wait.
 
 mod address_checks;
+mod hazards;
 mod info;
 pub(super) mod log;
 mod pause;
@@ -12,6 +13,7 @@ mod switchover;
 mod unrelated;
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use tokio::time::Instant;
 
 use self::address_checks::AddressChecks;
 pub(crate) use self::address_checks::Replicas;
+pub(crate) use self::hazards::CLUSTER_NODE_WARNING;
 pub(crate) use self::info::Info;
 use self::log::MasterLog;
 use self::pause::StoredPause;
@@ -38,9 +41,12 @@ use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
 use crate::settings::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
 
-/// With `cluster`, each key gets a hash tag before it, which acts like another key prefix.
-pub(crate) const CLUSTER_NODE_WARNING: &str = "it is a cluster node, so clients that have it in their `cluster` setting use other \
-    keys, and can hold the same lock: move it from `masters` to `cluster` in all clients";
+/// The overlaps at a fixed address whose server would hide a promotion. Any new server there may be
+/// a promoted replica, even if it looks like one that has restarted.
+const HIDDEN_OVERLAPS: Overlaps = Overlaps {
+    restart: ENDPOINT_OVERLAPS.forced,
+    ..ENDPOINT_OVERLAPS
+};
 
 /// What one `Redlock` knows about the servers behind one master, shared by all connections.
 pub(crate) struct MasterInfo {
@@ -53,6 +59,8 @@ pub(crate) struct MasterInfo {
     /// When the last check began that has found the same server without any delay.
     last_prompt_check: Inherited<Option<Instant>>,
     address_check_jitter: PerProcess<Mutex<Option<f64>>>,
+    /// Whether any server of this master was not refused, so that it may have granted locks.
+    has_met_safe_server: AtomicBool,
     master_index: usize,
     route: Route,
     history: Inherited<History>,
@@ -92,6 +100,8 @@ pub(crate) struct ServerStatus {
     pub(crate) lacks_stamp: bool,
     /// Why the server may not vote even after its quarantine, for example because it is a replica.
     pub(crate) disqualified: Option<Fault>,
+    /// Why the server gets no new locks, although it may keep those that it has (`hazards.rs`).
+    hazard: Option<Fault>,
 }
 
 impl MasterInfo {
@@ -102,6 +112,7 @@ impl MasterInfo {
             found_at_address: Inherited::default(),
             last_prompt_check: Inherited::default(),
             address_check_jitter: PerProcess::new(),
+            has_met_safe_server: AtomicBool::new(false),
             eligibility,
             master_index,
             route,
@@ -117,6 +128,7 @@ impl MasterInfo {
         match (&self.route.group, self.route.slot()) {
             (_, Some(_)) => Some(CLUSTER_OVERLAPS),
             (Some(_), None) => Some(SENTINEL_OVERLAPS),
+            (None, None) if info.hides_promotions => Some(HIDDEN_OVERLAPS),
             (None, None) => info.has_replicas.then_some(ENDPOINT_OVERLAPS),
         }
     }
@@ -148,8 +160,8 @@ impl MasterInfo {
             let loading = ErrorKind::Server(ServerErrorKind::BusyLoading);
             return Err((loading, "it is loading its data").into());
         }
-        // Where failovers are expected, treat a server that would hide a promotion as promoted.
-        info.is_promoted |= info.hides_promotions && self.overlaps(&info).is_some();
+        // Assume the worst of a server that would hide a promotion, as one that forbids `INFO` does.
+        info.is_promoted |= info.hides_promotions;
         let server = info.replication();
         let pause = StoredPause::of(&info, &self.eligibility);
         let (stamp, proof, ()) = tokio::try_join!(
@@ -213,8 +225,11 @@ impl MasterInfo {
         {
             return Ok(false);
         }
-        let is_same =
-            |found| Some(found) == status.generation && self.overlaps(&info) == status.overlaps;
+        let is_same = |found| {
+            Some(found) == status.generation
+                && self.overlaps(&info) == status.overlaps
+                && self.hazard(&info) == status.hazard
+        };
         Ok(info.generation().is_none_or(is_same))
     }
 
@@ -338,6 +353,8 @@ impl MasterInfo {
             }
             server_term
         };
+        let hazard = self.hazard(&info);
+        self.has_met_safe_server.fetch_or(hazard.is_none(), Relaxed);
         Ok(ServerStatus {
             server_term,
             replication: info.replication(),
@@ -356,6 +373,7 @@ impl MasterInfo {
             generation: info.generation(),
             run_id: info.run_id,
             disqualified,
+            hazard,
         })
     }
 

@@ -9,6 +9,8 @@ fn master_info() -> MasterInfo {
         voters: Arc::default(),
         is_quarantine_logged: Arc::default(),
         key_prefix: Arc::default(),
+        accepted_risks: Default::default(),
+        has_several_masters: false,
         drift: Default::default(),
         on_warning: Arc::new(|_, _, _| {}),
     };

@@ -26,15 +26,15 @@ const MASTER_UP: &str = r#"
 0   rq unlock free
 0   redis-cli -u $URL set p:data text; rq who data
 65  rq unlock data -y
-0   rq run job --once-per 366d --skew 1m -- true
-75  rq run job --once-per 366d --skew 1m -- true
+0   rq run job --once-per 350d --skew 1m -- true
+75  rq run job --once-per 350d --skew 1m -- true
 3   rq run job --once a --until-success -- sh -c 'exit 3'
 0   rq run job --once a --until-success -- true
 75  rq run job --once a -- true
 3   rq run job --once b --remember 1h -- sh -c 'exit 3'
 75  rq run job --once b -- true
 0   rq unlock job --once b -y && rq run job --once b -- true
-0   rq run daily --once-per 366d --until-success -- true
+0   rq run daily --once-per 350d --until-success -- true
 65  rq unlock job --once '' -y
 65  rq run data -- true
 0   rq run a --ttl 30s --survive-failover -- true

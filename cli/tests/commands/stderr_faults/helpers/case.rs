@@ -10,9 +10,9 @@ use super::fault::Fault;
 use crate::shell::{Host, Running};
 use crate::support::fleet::Fleet;
 
-/// Makes `run` write even without `--verbose`: it warns of the calendar before the job starts, and
-/// of persistence while the job runs.
-pub const WARNS: &str = "--once-per 30d";
+/// Makes `run` write even without `--verbose`: it warns of persistence while the job runs. Before
+/// the job starts, each case warns of its owner's label.
+pub const WARNS: &str = "--once-per 1d";
 
 pub struct Case<'a> {
     pub host: Host,
@@ -74,6 +74,7 @@ impl<'a> Case<'a> {
             self.lock,
             self.verbosity,
         ));
+        command.env("REDQUORUM_OWNER", "'quoted'");
         let child = command.process_group(0).stderr(output.stderr).spawn();
         Running(child.unwrap())
     }

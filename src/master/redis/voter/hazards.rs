@@ -1,0 +1,47 @@
+//! Decides whether a server is refused: it gets no new locks, because they would not be safe there,
+//! unless the user has accepted that risk.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::{Info, MasterInfo, ServerStatus};
+use crate::master::{Action, Fault};
+use crate::settings::risk::Risk;
+
+/// With `cluster`, each key gets a hash tag before it, which acts like another key prefix. So two
+/// clients that differ in this setting don't exclude each other, even during the change.
+pub(crate) const CLUSTER_NODE_WARNING: &str = "it is one node of a cluster, and clients that know that use other keys, so they can hold \
+    the same lock: stop all clients first, then configure it under `cluster`, not `masters`";
+
+const MAY_VOTE_TWICE: &str = "it can't be identified, so it may be the same server as another master, and would have two \
+    votes: allow +info, undo a renaming of INFO, or use a server with a run_id";
+
+impl MasterInfo {
+    /// Why this server is refused, if it is.
+    pub(super) fn hazard(&self, info: &Info) -> Option<Fault> {
+        // Each slot of a cluster has its own key, so one server may vote for several (S14).
+        let is_slot = self.route.slot().is_some();
+        let is_lone_node = info.is_cluster_node && !is_slot;
+        let may_vote_twice =
+            info.instance_id().is_none() && self.eligibility.has_several_masters && !is_slot;
+        let hazards = [
+            info.atomicity_warning().map(|text| (Risk::Atomicity, text)),
+            is_lone_node.then(|| (Risk::KeyPrefix, CLUSTER_NODE_WARNING.into())),
+            may_vote_twice.then(|| (Risk::Identity, MAY_VOTE_TWICE.into())),
+        ];
+        let accepted = &self.eligibility.accepted_risks;
+        let mut hazards = hazards.into_iter().flatten();
+        let (risk, cause) = hazards.find(|(risk, _)| !accepted.contains(risk))?;
+        Some(Fault::Unsafe { risk, cause })
+    }
+
+    /// The server's hazard, if it rules this action out. A lock that was granted before the hazard
+    /// appeared may depend on this master, so its key may still be put back.
+    pub(crate) fn hazard_refusal(&self, status: &ServerStatus, action: Action) -> Option<Fault> {
+        let hazard = status.hazard.as_ref()?;
+        let is_refused = match action {
+            Action::Restore(_) => !self.has_met_safe_server.load(Relaxed),
+            action => action.is_part_of_attempt(),
+        };
+        is_refused.then(|| hazard.clone())
+    }
+}
