@@ -13,7 +13,7 @@ async fn main() -> anyhow::Result<()> {
     let redlock = builder.connect().await?;
 
     let updating = redlock.lock("stock:42").run(async |_lease| {
-        println!("the stock is updated"); // your work, for up to an hour
+        println!("the stock is updated"); // your work, however long it takes
         anyhow::Ok(())
     });
     updating.await

@@ -29,14 +29,14 @@ async fn main() -> anyhow::Result<()> {
         // The clocks may drift apart by 1 % of the TTL, plus 2 ms.
         .drift_factor(0.01)
         .drift_floor(Duration::from_millis(2))
-        // For longer work, keep this TTL, and add `.auto_extend().max_hold(..)` to the request.
-        .ttl(Duration::from_secs(10))
         .retry(retry)
         .connect()
         .await?;
 
+    // With a TTL on the request, the lock expires. Without one, it is extended until it is dropped.
+    let request = redlock.lock("stock:42").ttl(Duration::from_secs(10));
     // Keep the guard in a variable: `let _ =` or `.is_ok()` would release the lock at once.
-    let guard = match redlock.lock("stock:42").await {
+    let guard = match request.await {
         Ok(guard) => guard,
         Err(error) if error.is_busy() => {
             println!("skipped: {error}");

@@ -27,7 +27,7 @@ pages! {
     benchmarks, "docs/benchmarks.md", "Measured speed, other libraries, and when to use etcd or PostgreSQL instead.",
         "\n## Chart of free locks\n\n<style>img[src='throughput.svg'] { display: none }</style>\n",
         concat!("<div>\n", include_str!("../docs/throughput.svg"), "</div>");
-    changelog, "CHANGELOG.md", "What each release added and fixed.";
+    changelog, "CHANGELOG.md", "What this release changes, and how to upgrade.";
     cli, "docs/cli.md", "The `redquorum` command, which runs programs under locks.";
     fencing, "docs/fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
     jobs, "docs/jobs.md", "Recipes: a checkout, a scheduled job, and a worker with a leader.";
@@ -43,7 +43,6 @@ pages! {
     specification, "docs/specification.md", "The exact rules of safety and progress, the protocol, and what the masters store.";
     troubleshooting, "docs/troubleshooting.md", "The most common messages, and what to do about each.";
     tutorial, "docs/tutorial.md", "How a lock works, the terms, and the defaults. Start here.";
-    upgrading, "docs/upgrading.md", "The steps from an earlier release to this one.";
     usage, "docs/guide.md", "Kinds of lock, guards, errors, shutdown, running something once, hand-over, listing locks, and tests.";
 }
 

@@ -13,7 +13,7 @@
 //!     let redlock = builder.connect().await?;
 //!
 //!     let updating = redlock.lock("stock:42").run(async |_lease| {
-//!         println!("the stock is updated"); // your work, for up to an hour
+//!         println!("the stock is updated"); // your work, however long it takes
 //!         anyhow::Ok(())
 //!     });
 //!     updating.await
@@ -47,7 +47,8 @@
 //! | run a closure (a *section*) under a lock | [`Request::run`], [`Request::hold`], [`Request::run_spawned`], [`LeaseHandle`] |
 //! | skip the work if somebody else has the lock | [`Request::fail_if_busy`], [`LockError::is_busy`] |
 //! | hold a lock with a guard | [`Guard`] |
-//! | keep a lock extended, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
+//! | learn that a lock is lost | [`Guard::lost`], [`LossReason`] |
+//! | let a lock expire, or limit how long it is held | [`Request::ttl`], [`Request::max_hold`], [`Request::heartbeat`] |
 //! | let a resource reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |
 //! | serve waiting requests in order of arrival | [`Request::fair`] |
 //! | share a lock: many readers or one writer | [`Request::shared`] |

@@ -320,7 +320,6 @@ impl Run {
         // --ttl is also the request's TTL, which would otherwise turn this off.
         config.survive_failover =
             Some(self.survive_failover || config.survive_failover != Some(false));
-        config.max_hold.get_or_insert(Duration::MAX);
         // Without `max-ttl`, the builder's TTL is also the quarantine of a restarted master, so a
         // short --ttl must not lower it. A long --ttl raises it, and so appears in the connection's
         // name, where `status` can find it.

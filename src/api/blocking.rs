@@ -12,7 +12,6 @@
 //! let report = blocking::run(redlock.lock("report"), |_lease| -> Result<_, Box<dyn Error>> {
 //!     Ok(std::fs::read("report.csv")?)
 //! })?;
-//! blocking::block_on(redlock.settled());
 //! # Ok(())
 //! # }
 //! ```

@@ -120,10 +120,8 @@ impl Redlock {
     /// # }
     /// ```
     ///
-    /// **A guard's lock is not extended unless you ask for that.** After
-    /// `let guard = redlock.lock(key).await?`, the lock expires at the end of its TTL, 10 s by
-    /// default, even if your work goes on. Add [`auto_extend`](Request::auto_extend) to the
-    /// request, or use [`run`](Request::run), which always extends the lock.
+    /// After `let guard = redlock.lock(key).await?`, the lock is extended until the guard is
+    /// dropped. To make it expire instead, set a [`ttl`](Request::ttl) on the request.
     ///
     /// **Pass an id as text**, as in `lock(format!("order:{id}"))`. A `Uuid` is accepted too, but
     /// as 16 raw bytes, so `lock(id)` and `lock(id.to_string())` don't exclude each other.
@@ -258,9 +256,9 @@ impl Redlock {
     /// did not answer within the short [master timeout](Builder::master_timeout), 50 ms by default.
     /// The release is sent to such a master again when it can be reached.
     ///
-    /// Call `settled` at the end of the program, in the runtime that acquired the locks. A release
-    /// that was not sent yet is lost with the process, and the lock's key then stays until the TTL
-    /// ends.
+    /// A process that exits waits up to a second for the releases of its dropped guards. Call
+    /// `settled` before that if a request was dropped, or if the process ends without `exit`, as by
+    /// `exec`. Call it in the runtime that acquired the locks.
     ///
     /// `settled` also waits up to 1 s until your subscriber and recorder have received the queued
     /// [log lines and metrics](crate::guide::runtime#logs-and-metrics). So call it before a test reads the log or

@@ -64,8 +64,8 @@
 //! ## What your own threads can still do
 //!
 //! - **A section that blocks its thread can't be stopped**, for example while it writes to a full
-//!   pipe. The lock is still extended, up to `max_hold`. But if the lock is lost, the section goes
-//!   on until its next `.await`, so call [`reserve`](crate::LeaseHandle::reserve) right before a write.
+//!   pipe. The lock is still extended. But if the lock is lost, the section goes on until its next
+//!   `.await`, so call [`reserve`](crate::LeaseHandle::reserve) right before a write.
 //!   The same holds for all sections of a runtime whose workers are all blocked, and that runtime's
 //!   requests and releases wait too.
 //! - A spawned section enters its caller's span, as your own tasks do. Entering the span can block

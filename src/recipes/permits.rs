@@ -67,7 +67,7 @@ impl Request {
     /// ```no_run
     /// # async fn train(_gpus: &[usize]) {}
     /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
-    /// let gpus = redlock.lock("gpu").some_of(2, 4).auto_extend().await?;
+    /// let gpus = redlock.lock("gpu").some_of(2, 4).await?;
     /// tokio::select! {
     ///     biased; // after a pause of the process, notice the loss before doing more work
     ///     reason = gpus.lost() => anyhow::bail!("the training was stopped: {reason}"),
