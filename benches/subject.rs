@@ -163,7 +163,14 @@ impl Client {
         match &self.library {
             Library::Baseline(baseline) => baseline.hold(resource, ttl, section).await?,
             Library::Redquorum(redlock) => {
-                let lock = redlock.lock(resource).ttl(ttl).await.map_err(text)?;
+                // The usual TTL is the default, so this measures the usual guard, which is extended.
+                let request = redlock.lock(resource);
+                let request = if ttl == TTL {
+                    request
+                } else {
+                    request.ttl(ttl)
+                };
+                let lock = request.await.map_err(text)?;
                 section.await;
                 lock.release().await.map_err(text)?;
             }

@@ -112,7 +112,7 @@ impl LeaseHandle {
 
     /// The number of the permit, if the lock is a permit of a [semaphore](crate::Request::one_of).
     pub fn permit(&self) -> Option<usize> {
-        self.lease.permit()
+        self.lease.permit().map(usize::from)
     }
 
     /// The time that is left of the lease, or zero if the lease has ended. An extension may

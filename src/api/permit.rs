@@ -34,6 +34,7 @@ impl Kind for OneOf {
         let number = guard
             .lease_state()
             .permit()
+            .map(usize::from)
             .expect("a semaphore grants permits");
         Ok(Permit { guard, number })
     }

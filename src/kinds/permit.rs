@@ -106,7 +106,7 @@ impl Semaphore<'_> {
         // queue follows this attempt on the same connection, and so sees the permit as taken.
         let leave_queue = || drop(place);
         let lease = lock.try_acquire(&mut None, progress, leave_queue).await?;
-        lease.set_permit(number.into());
+        lease.set_permit(number);
         Ok(lease)
     }
 

@@ -51,7 +51,7 @@ pub(crate) struct LeaseState {
     pub(super) schedule: MonitorSchedule,
     pub(crate) telemetry: HoldTelemetry,
     /// The permit's number, if the lock is a semaphore permit.
-    permit: OnceLock<usize>,
+    permit: OnceLock<u16>,
     repair_hook: OnceLock<RepairHook>,
 }
 
@@ -135,11 +135,11 @@ impl LeaseState {
     }
 
     /// Stores which permit of a semaphore this lock is. Only the first call has an effect.
-    pub(crate) fn set_permit(&self, number: usize) {
+    pub(crate) fn set_permit(&self, number: u16) {
         self.permit.get_or_init(|| number);
     }
 
-    pub(crate) fn permit(&self) -> Option<usize> {
+    pub(crate) fn permit(&self) -> Option<u16> {
         self.permit.get().copied()
     }
 

@@ -426,5 +426,6 @@ fn permit_number(permit: &Guard) -> usize {
     permit
         .lease_state()
         .permit()
+        .map(usize::from)
         .expect("a semaphore grants permits")
 }

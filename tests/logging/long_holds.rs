@@ -1,4 +1,4 @@
-//! A holder names a lock that it has held for a minute.
+//! A holder names a lock that it has held for a minute, and again after an hour.
 
 use std::time::Duration;
 
@@ -37,6 +37,21 @@ async fn each_kind_but_a_leader_is_named_once_after_exactly_a_minute() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_guard_and_a_section_are_named_once_more_after_exactly_an_hour() {
+    for kind in [Kind::Plain, Kind::Once] {
+        let (log, _logging) = Log::of_thread();
+        let call = kind.call(&redlock(&masters::<1>()), "stock");
+        let held = call.acquire(Wait::Forever).await.unwrap();
+        for (pause, expected) in [(3_599_999, 0), (2, 1), (3_700_000, 1)] {
+            sleep(ms(pause)).await;
+            let lines = log.lines_with("a lock has been held for an hour");
+            assert_eq!(lines.len(), expected, "{kind:?}: {lines:?}");
+        }
+        held.release().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_ttl_and_manual_extensions_count_too() {
     for ttl in [ms(10_000), ms(100_000)] {
         let (log, _logging) = Log::of_thread();
@@ -59,7 +74,7 @@ async fn keys_that_nobody_works_under_are_not_named() {
     drop(redlock.lock("minimum").min_hold(DAY).await.unwrap());
     let detached = redlock.lock("ticket").ttl(ms(100_000)).await.unwrap();
     let _ticket = detached.detach(DAY).await.unwrap();
-    let _expired = redlock.lock("expired").await.unwrap();
+    let _expired = redlock.lock("expired").ttl(ms(10_000)).await.unwrap();
     let released = redlock.lock("released").auto_extend().await.unwrap();
     let shortened = redlock.lock("shortened").ttl(ms(100_000)).await.unwrap();
     shortened.extend(ms(1_000)).await.unwrap();

@@ -24,7 +24,7 @@ pub struct Ticket {
     /// The lock's fencing token, if the lock is fenced.
     pub(super) fence: Option<u64>,
     /// The permit's number, if the lock is a permit of a semaphore.
-    pub(super) permit: Option<usize>,
+    pub(super) permit: Option<u16>,
 }
 
 /// The text is not a [`Ticket`].
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     fn tickets() -> impl Strategy<Value = Ticket> {
-        let fields = any::<(Vec<u8>, u128, Option<u64>, Option<usize>)>();
+        let fields = any::<(Vec<u8>, u128, Option<u64>, Option<u16>)>();
         fields.prop_map(|(resource, id, fence, permit)| Ticket {
             resource,
             id: TicketId(uuid::Uuid::from_u128(id)),

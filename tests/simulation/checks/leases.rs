@@ -9,7 +9,7 @@ use redquorum::{LeaseHandle, LossReason};
 
 use super::progress::holding;
 use super::progress::results::Released;
-use super::{drain, loss, tickets};
+use super::{drain, loss, reserved, tickets};
 use crate::engine::clock::{TICK, ms, now};
 use crate::engine::faults::Event;
 use crate::engine::master::Master;
@@ -129,6 +129,7 @@ impl Relied {
         }
         tickets::granted(world, &lease);
         drain::granted(world, &lease);
+        reserved::granted(world, &lease);
         world.leases.borrow_mut().grant(spec, lease.clone(), handle);
         check_deadline(world, &lease);
         world.event(Event::Grant, client);

@@ -4,7 +4,7 @@
 //!   tokens, permit counts, minimum holds and unique tokens (`leases.rs`). No command follows its
 //!   release (`late_writes.rs`), no section runs past its lease, and nothing panics.
 //! - The results and durations of calls (`workload/worker/`), jobs (`once.rs`), tickets
-//!   (`tickets.rs`) and drains (`drain.rs`).
+//!   (`tickets.rs`), drains (`drain.rs`) and reserved times (`reserved.rs`).
 //! - Progress, throughout (`progress/`).
 //! - After the faults, every client reconnects and gets every lock, and no key is left.
 //! - At the end, every client drops its tasks, guards, handles and `Redlock`. No lease, task or
@@ -20,4 +20,5 @@ mod loss;
 pub(crate) mod observer;
 pub(crate) mod once;
 pub(crate) mod progress;
+pub(crate) mod reserved;
 pub(crate) mod tickets;

@@ -25,6 +25,7 @@ use crate::checks::progress::View;
 use crate::checks::progress::results::Released;
 use crate::checks::progress::ties::Tie;
 use crate::checks::progress::waiting::Waiters;
+use crate::checks::reserved::ReservedTimes;
 use crate::checks::tickets::{Issued, Tickets};
 use crate::workload::setting::Setting;
 
@@ -37,6 +38,7 @@ pub(crate) struct World {
     pub(crate) log: RefCell<Log>,
     pub(crate) leases: RefCell<LeaseHistory>,
     pub(crate) late_writes: RefCell<LateWrites>,
+    pub(crate) reservations: RefCell<ReservedTimes>,
     pub(crate) waiters: RefCell<Waiters>,
     pub(crate) jobs: RefCell<JobHistory>,
     pub(crate) tickets: RefCell<Tickets>,
@@ -78,6 +80,7 @@ impl World {
                 .map(|index| Master::new(index, &setting))
                 .collect(),
             late_writes: RefCell::default(),
+            reservations: RefCell::default(),
             waiters: RefCell::default(),
             jobs: RefCell::default(),
             tickets: RefCell::default(),

@@ -155,7 +155,9 @@ fn confirm(world: &World, client: usize, result: Result<(), ShutdownError>) {
             ));
         }
         for (released, ttl) in world.given_up[client].take() {
-            results::shut_down(world.view(client, ttl), &released);
+            if !world.reservations.borrow().keeps_share(&released.token) {
+                results::shut_down(world.view(client, ttl), &released);
+            }
         }
     }
 }

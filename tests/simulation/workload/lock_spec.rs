@@ -15,6 +15,8 @@ pub(crate) struct LockSpec {
     /// For how long nobody else gets the lock, even if it is released before.
     pub(crate) min_hold: Duration,
     pub(crate) auto_extend: bool,
+    /// The request sets neither a TTL nor `auto_extend`. `ttl` is then the builder's.
+    pub(crate) has_default_ttl: bool,
     pub(crate) fail_if_busy: bool,
 }
 
@@ -87,6 +89,7 @@ impl LockSpec {
             ttl,
             min_hold: Duration::ZERO,
             auto_extend: false,
+            has_default_ttl: false,
             fail_if_busy: false,
         }
     }

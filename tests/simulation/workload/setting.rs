@@ -100,6 +100,10 @@ pub(crate) enum Planted {
     LateWarning,
     /// A holder only checks its lease where it should reserve time.
     EnsureForReserve,
+    /// A guard's request has a TTL, and the guard is expected to be extended.
+    ExpiringGuard,
+    /// A section relies on time that it has only checked, and not reserved.
+    UnreservedWrite,
     /// A worker leads once, and does not campaign again.
     OneTerm,
     /// A job counts as done whenever masters refuse its marker.

@@ -40,6 +40,23 @@ impl Worker {
         }
     }
 
+    /// Holds a guard whose request has no TTL, often for longer than one. P1 applies to it (S12).
+    pub(super) async fn hold_default_guard(&mut self, spec: LockSpec) {
+        let spec = LockSpec {
+            auto_extend: true,
+            has_default_ttl: true,
+            ..LockSpec::of(spec.resource, spec.kind, self.world.setting.ttls[0])
+        };
+        let wait = self.wait();
+        if let Some((relied, guard)) = self.take(&spec, Wait::For(wait)).await {
+            let length = self.section_length().min(self.time_left());
+            if timeout(length, guard.lost()).await.is_err() && length > spec.ttl {
+                self.world.saw("a guard outlived the builder's TTL");
+            }
+            self.give_back(relied, guard).await;
+        }
+    }
+
     pub(super) async fn try_once(&mut self, spec: LockSpec) {
         if let Some((relied, guard)) = self.take(&spec, Wait::No).await {
             sleep(self.dice.millis(0, 50)).await;

@@ -60,12 +60,16 @@ impl Worker {
 
     /// Holds one new lock after another, so that each fault meets a holder.
     pub(crate) async fn hold_uncontended(mut self) {
+        let planted = self.world.setting.planted;
         while now() < self.world.setting.chaos {
             let mut spec = LockSpec::any(&mut self.dice, &self.world.setting);
             spec.resource = format!("u{}-{}", self.client, now().as_millis());
             match self.dice.below(20) {
                 0..7 => self.run_new_job(spec).await,
                 7 | 8 => self.repeat(spec).await,
+                9..12 if matches!(planted, Planted::Nothing | Planted::ExpiringGuard) => {
+                    self.hold_default_guard(spec).await
+                }
                 _ => self.hold(spec).await,
             }
             sleep(self.dice.millis(1, 100)).await;
@@ -134,11 +138,14 @@ impl Worker {
     }
 
     fn request(&self, spec: &LockSpec, wait: impl Into<Wait>) -> Request {
-        let request = self.redlock.lock(&spec.resource);
-        let mut request = request.ttl(spec.ttl).wait(wait);
-        if spec.auto_extend {
-            request = request.auto_extend();
-        }
+        let request = self.redlock.lock(&spec.resource).wait(wait);
+        let request = match (spec.has_default_ttl, self.world.setting.planted) {
+            (true, Planted::ExpiringGuard) => request.ttl(spec.ttl),
+            // These seeds expect keys without a margin. The seeds with failovers check that.
+            (true, _) => request.survive_failover(false),
+            (false, _) if spec.auto_extend => request.ttl(spec.ttl).auto_extend(),
+            (false, _) => request.ttl(spec.ttl),
+        };
         match self.world.setting.planted {
             Planted::NoMinHold => request,
             _ => request.min_hold(spec.min_hold),

@@ -68,8 +68,12 @@ impl Worker {
             let is_allowed = extensions_end().is_none_or(|end| asked < end);
             let reserved = match self.world.setting.planted {
                 Planted::EnsureForReserve => lease.ensure(wanted),
+                Planted::UnreservedWrite if before >= wanted => Ok(()),
                 _ => lease.reserve(wanted).await,
             };
+            if reserved.is_ok() && self.world.setting.planted != Planted::EnsureForReserve {
+                self.world.reservations.borrow_mut().made(token, wanted);
+            }
             self.look();
             let left = lease.remaining();
             let took = now() - asked;

@@ -12,6 +12,7 @@ use super::{Worker, outcome};
 use crate::checks::drain;
 use crate::checks::leases::Relied;
 use crate::checks::progress::waiting::Waiter;
+use crate::checks::reserved::UnfinishedSection;
 use crate::engine::clock::{ms, now};
 use crate::workload::lock_spec::{Kind, LockSpec};
 use crate::workload::setting::Planted;
@@ -115,7 +116,9 @@ impl Worker {
         let _running = drain::Running::begin(&self.world, self.client);
         let _relied = Relied::on(&self.world, self.client, spec, lease.clone());
         self.expect_warning(spec, lease.clone());
+        let section = UnfinishedSection::begin(&self.world, spec, lease.clone());
         self.work_for(&lease, length).await;
+        section.finish();
     }
 
     pub(super) async fn work_for(&self, lease: &LeaseHandle, length: Duration) {

@@ -95,6 +95,7 @@ impl Worker {
             self.tell(format_args!("unlocks {key} ({token})"));
             world.leases.borrow_mut().unlock(&key, &token);
             world.tickets.borrow_mut().unlock(&key);
+            world.reservations.borrow_mut().unlock(&key);
             if is_marker(key.as_bytes()) {
                 world.jobs.borrow_mut().unlock(&key);
             }
