@@ -183,9 +183,9 @@ impl Guard {
     /// ```
     ///
     /// An [auto-extended](crate::Request::auto_extend) lock needs no such call, and its extensions
-    /// go on after one. If `ttl` is less than the remaining lease, only this guard's lease is shortened. The keys
-    /// keep their expiry, so other clients don't get the lock sooner. To free the lock, call
-    /// [`release`](Self::release).
+    /// go on after one. If `ttl` is less than the remaining lease, only this guard's lease is
+    /// shortened. The keys keep their expiry, so other clients don't get the lock sooner. To free
+    /// the lock, call [`release`](Self::release).
     ///
     /// The call waits for the masters within the long [master
     /// timeout](crate::Builder::master_timeout), 1 s by default, and once more if it finds that

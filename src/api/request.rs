@@ -412,10 +412,11 @@ impl<K: Kind> Request<K> {
     /// with the reason [`MaxHold`](crate::LossReason::MaxHold). So a section that hangs does not
     /// keep other clients waiting for ever. Without automatic extension, `max_hold` ends no lock.
     ///
-    /// `Duration::MAX` means no limit. On the request, it also tells the log and the metrics that a guard is held for
-    /// long on purpose, so that it never counts as [stuck](crate::guide::monitoring#alerts). Without
-    /// automatic extension, such a guard may also be left to expire. That counts as a loss only if
-    /// an extension has failed, or if you call `extend` or `release` too late. Sections always count.
+    /// `Duration::MAX` means no limit. On the request, it also tells the log and the metrics that a
+    /// guard is held for long on purpose, so that it never counts as
+    /// [stuck](crate::guide::monitoring#alerts). Without automatic extension, such a guard may also
+    /// be left to expire. That counts as a loss only if an extension has failed, or if you call
+    /// `extend` or `release` too late. Sections always count.
     ///
     /// **`max_hold` does not cut a lease short: with a `max_hold` of 1 s, the lock still lasts for
     /// the default TTL of 10 s.** For a lock that ends sooner, set a short [`ttl`](Self::ttl) too.

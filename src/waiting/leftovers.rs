@@ -13,7 +13,7 @@
 //! way to this request in turn. A request that can't be sure that its keys are gone, as after a fault,
 //! gives way only to a holder.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,8 @@ pub(super) struct SentTokens {
     keys: BTreeSet<Arc<[u8]>>,
     /// Those of the keys whose latest attempt lacked a quorum of grants.
     refused_keys: BTreeSet<Arc<[u8]>>,
+    /// For each key, how many attempts of the latest try have not failed.
+    standing_attempts: BTreeMap<Arc<[u8]>, usize>,
     /// The masters that may have granted such an attempt, until a read shows that its key is gone.
     grantors: MasterSet,
     token_hashes: VecDeque<u64>,
@@ -54,6 +56,7 @@ impl SentTokens {
     /// Begins the next try, after this verdict on the last one.
     fn begin_try(&mut self, verdict: Verdict) {
         self.sent_in_try = 0;
+        self.standing_attempts.clear();
         if verdict == Verdict::Away {
             self.doubt = Doubt::Unchecked;
             self.has_had_fault = true;
@@ -73,10 +76,13 @@ impl SentTokens {
         self.sent_in_try += 1;
         self.keys.insert(claim.key.clone());
         self.refused_keys.remove(&claim.key);
+        *self.standing_attempts.entry(claim.key.clone()).or_default() += 1;
     }
 
     fn record_refused(&mut self, claim: &mut Claim) {
         let key = claim.key.clone();
+        let standing = self.standing_attempts.entry(key.clone()).or_default();
+        *standing = standing.saturating_sub(1);
         let takes = claim.takes();
         takes.read();
         // With a quorum of grants, the cause was a later step, such as a reader's look at the queue.
@@ -88,7 +94,10 @@ impl SentTokens {
         {
             return;
         }
-        self.refused_keys.insert(key);
+        // A request for several permits may try one that it has already. No rival has refused that.
+        if *standing == 0 {
+            self.refused_keys.insert(key);
+        }
         self.grantors = self.grantors.union(takes.may_have_agreed());
         self.has_had_fault |= !takes.awaited().is_empty();
         if self.doubt == Doubt::None && !self.grantors.is_empty() {

@@ -170,7 +170,7 @@ fn s17_real_servers_keep_the_key_for_the_reserved_time_and_no_longer() {
     let reserved = DAY / 24;
     on_real_servers(3, RuntimeFlavor::MultiThread, async |fleet| {
         for kind in KINDS {
-            let redlock = connect(fleet.builder().ttl(DAY)).await;
+            let redlock = connect(fleet.builder().ttl(DAY).counter_life(2 * DAY)).await;
             reserve_and_end(kind, &redlock, reserved, End::Cancelled).await;
             redlock.shutdown(LIMIT).await.unwrap();
             let mut keeping = 0;

@@ -49,7 +49,7 @@ async fn each_master_has_its_own_last_fault_for_every_kind() {
 #[tokio::test(start_paused = true)]
 async fn the_errors_of_a_lock_that_is_extended_by_hand_say_why() {
     let masters = masters::<2>();
-    let guard = redlock(&masters).lock(KEY).await.unwrap();
+    let guard = redlock(&masters).lock(KEY).ttl(ms(10_000)).await.unwrap();
     masters[1].reject(true);
     guard.extend(ms(10_000)).await.unwrap_err();
     heal(&masters).await;
@@ -247,7 +247,7 @@ async fn each_lost_lock_is_logged_once_with_its_reason() {
     let deleted = redlock.lock("deleted").await.unwrap();
     masters.iter().for_each(MemoryMaster::wipe);
     deleted.release().await.unwrap_err();
-    let unwatched = redlock.lock("unwatched").await.unwrap();
+    let unwatched = redlock.lock("unwatched").ttl(ms(10_000)).await.unwrap();
     let capped = redlock
         .lock("capped")
         .auto_extend()

@@ -69,8 +69,10 @@ async fn the_state_of_the_masters_says_who_votes() {
     assert_eq!((states.voting(), states.needed()), (1, 2));
     assert!(!states.has_quorum());
     let shown = states.to_string();
+    let advice = "on all masters, run `CONFIG SET appendonly yes`, wait until INFO shows no rewrite, and only then edit \
+        the config file, because a restart with only that edit would erase the server's data";
     assert_eq!(
-        shown.lines().collect::<Vec<_>>(),
+        Vec::from_iter(shown.replace(advice, "<advice>").lines()),
         [
             "master  connected  vote                                 up for  latency  last error",
             "m1      yes        yes                                  -       6.0 ms   -",
@@ -82,8 +84,8 @@ async fn the_state_of_the_masters_says_who_votes() {
             "  crash             no       not until more masters vote",
             "  memory pressure   unknown  m3 does not work, so its `maxmemory-policy` is unknown",
             "markers of runs survive:",
-            "  restart           no       m1 saves nothing at a shutdown: set `appendonly yes` on all masters",
-            "  crash             no       m1 has no append-only file: set `appendonly yes` on all masters",
+            "  restart           no       m1 saves nothing at a shutdown: <advice>",
+            "  crash             no       m1 has no append-only file: <advice>",
             "  memory pressure   yes      a full server evicts nothing; only 2 of 3 masters are known to keep them, so those must answer",
             "runbook: for maintenance, follow \"Independent masters\"",
             "1 of 3 masters vote, 2 needed",

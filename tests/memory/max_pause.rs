@@ -54,7 +54,7 @@ fn a_limit_of_zero_is_refused() {
 async fn s24_a_holder_without_the_limit_gives_way_too() {
     let masters = masters::<3>();
     let redlock = builder(&masters).build().unwrap();
-    let late = redlock.lock(KEY).await.unwrap();
+    let late = redlock.lock(KEY).ttl(QUARANTINE).await.unwrap();
     restart_all(&masters);
     let newer = limited(&masters).lock(KEY).await.unwrap();
     late.extend(QUARANTINE).await.unwrap_err();

@@ -354,7 +354,7 @@ async fn any_one_of_several_locks_gives_the_warning() {
         let masters = masters::<3>();
         let names: Vec<_> = (0..count).map(|number| format!("k{number}")).collect();
         let request = redlock(&masters).lock_all(&names);
-        let guards = request.clone().await.unwrap();
+        let guards = request.clone().ttl(ms(10_000)).await.unwrap();
         guards[count - 1].extend(ms(4_000)).await.unwrap();
         guards.expiring(ms(2_500)).await;
         assert_eq!(guards[count - 1].remaining(), ms(2_500));

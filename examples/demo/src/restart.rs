@@ -25,7 +25,7 @@ pub async fn under_a_held_lock(masters: &mut Fleet) -> Result<(), AnyError> {
     };
     let holder = client()?;
     let contender = client()?;
-    let guard = holder.lock(RESOURCE).wait(5 * TTL).auto_extend().await?;
+    let guard = holder.lock(RESOURCE).wait(5 * TTL).await?;
 
     println!(
         "\nA job holds a lock with a TTL of {TTL:?}. All {} masters are killed, and restart empty.",

@@ -117,8 +117,8 @@ impl Builder {
     }
 
     /// Sets for how long locks are extended automatically, unless the request sets its own limit.
-    /// By default there is no limit. After the limit, a lock lasts for up to one more TTL. So even with a
-    /// limit of 1 s, a lock lasts for the default TTL of 10 s. See
+    /// By default there is no limit. After the limit, a lock lasts for up to one more TTL. So even
+    /// with a limit of 1 s, a lock lasts for the default TTL of 10 s. See
     /// [`Request::max_hold`](crate::Request::max_hold).
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.settings.max_hold = longest;

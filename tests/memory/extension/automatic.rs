@@ -178,9 +178,10 @@ async fn s12_no_extension_is_sent_after_max_hold() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s12_a_lock_that_nobody_releases_is_not_renewed_for_ever() {
+async fn s12_the_max_hold_of_the_builder_ends_a_lock_that_nobody_releases() {
     let masters = masters::<3>();
-    let lock = keep(&masters, 10 * SECOND).await;
+    let redlock = builder(&masters).max_hold(HOUR).build().unwrap();
+    let lock = redlock.lock(KEY).await.unwrap();
     sleep(HOUR - SECOND).await;
     assert!(lock.is_valid());
     sleep(11 * SECOND).await;

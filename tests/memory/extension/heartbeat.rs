@@ -103,7 +103,7 @@ async fn s12_beats_neither_move_max_hold_nor_hide_an_outage() {
 #[tokio::test(start_paused = true)]
 async fn a_beat_without_a_heartbeat_extends_nothing() {
     let masters = masters::<3>();
-    let guard = redlock(&masters).lock(KEY).await.unwrap();
+    let guard = redlock(&masters).lock(KEY).ttl(TTL).await.unwrap();
     sleep(TTL / 2).await;
     guard.beat();
     sleep(TTL / 2).await;

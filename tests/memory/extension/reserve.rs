@@ -35,9 +35,9 @@ async fn each_kind_gets_nearly_its_whole_ttl_at_any_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plain_guard_is_extended_once_for_all_who_ask() {
+async fn a_guard_that_expires_is_extended_once_for_all_who_ask() {
     let masters = masters::<3>();
-    let guard = redlock(&masters).lock(KEY).await.unwrap();
+    let guard = redlock(&masters).lock(KEY).ttl(TTL).await.unwrap();
     sleep(TTL / 2).await;
     let refused = guard.ensure(ms(8_000)).unwrap_err().to_string();
     assert_contains!(refused, "`reserve`");
@@ -77,7 +77,7 @@ async fn s12_nothing_is_sent_if_enough_is_left_or_no_extension_may_help() {
 async fn s12_a_release_ends_a_reservation_and_leaves_no_key() {
     for release_after in 0..25 {
         let masters = masters::<3>();
-        let guard = redlock(&masters).lock(KEY).await.unwrap();
+        let guard = redlock(&masters).lock(KEY).ttl(TTL).await.unwrap();
         sleep(TTL / 2).await;
         delay(&masters, &[3, 5, 10]);
         let lease = guard.lease();

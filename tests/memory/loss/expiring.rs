@@ -47,7 +47,12 @@ async fn a_lease_can_recover_after_the_warning() {
 #[tokio::test(start_paused = true)]
 async fn it_follows_extensions_by_hand_and_is_ready_at_the_release() {
     let masters = masters::<1>();
-    let guard = redlock(&masters).lock(KEY).shared().await.unwrap();
+    let guard = redlock(&masters)
+        .lock(KEY)
+        .ttl(ms(10_000))
+        .shared()
+        .await
+        .unwrap();
     let warning = tokio::spawn(guard.expiring(ms(2_000)));
     sleep(ms(5_000)).await;
     guard.extend(ms(10_000)).await.unwrap();

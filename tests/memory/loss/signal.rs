@@ -219,7 +219,7 @@ async fn a_lock_that_nobody_watches_costs_no_task() {
     let metrics = tokio::runtime::Handle::current().metrics();
     let mut locks = Vec::new();
     for number in 0..100 {
-        locks.push(redlock.lock(format!("{number}")).await.unwrap());
+        locks.push(redlock.lock(format!("{number}")).ttl(TTL).await.unwrap());
     }
     assert_eq!(metrics.num_alive_tasks(), 0);
     let token = locks[0].lost_token();
@@ -280,8 +280,8 @@ async fn a_late_release_names_what_ended_the_lease() {
     let redlock = redlock(&masters::<3>());
     for (request, cause) in [
         (redlock.lock(KEY).heartbeat(TTL / 2), "`heartbeat`"),
-        (redlock.lock(KEY).auto_extend().max_hold(TTL), "`max_hold`"),
-        (redlock.lock(KEY), "ran out"),
+        (redlock.lock(KEY).max_hold(TTL), "`max_hold`"),
+        (redlock.lock(KEY).ttl(TTL), "ran out"),
     ] {
         let guard = request.await.unwrap();
         sleep(3 * TTL).await;

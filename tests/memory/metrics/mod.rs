@@ -38,9 +38,10 @@ async fn requests_holds_and_extensions_are_counted_by_what_came_of_them() {
     redlock.lock("a").try_once().await.unwrap_err();
     lock.extend(Duration::from_secs(10)).await.unwrap();
     lock.release().await.unwrap();
-    let lost = redlock.lock("a").await.unwrap();
+    let expiring = |name| redlock.lock(name).ttl(Duration::from_secs(10));
+    let lost = expiring("a").await.unwrap();
     let _reason = lost.lost().await;
-    let unwatched = redlock.lock("b").await.unwrap();
+    let unwatched = expiring("b").await.unwrap();
     sleep(Duration::from_secs(10)).await;
     drop(unwatched);
     masters.iter().for_each(MemoryMaster::kill);

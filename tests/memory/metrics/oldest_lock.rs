@@ -70,7 +70,7 @@ async fn the_age_is_that_of_the_oldest_lock_in_use() {
         .unwrap();
     sleep(ms(100_000)).await;
 
-    mem::forget(first.lock("forgotten").await.unwrap());
+    mem::forget(first.lock("forgotten").ttl(ms(10_000)).await.unwrap());
     sleep(ms(3_000)).await;
     let age = Age::default();
     metrics::set_global_recorder(age.clone()).unwrap();

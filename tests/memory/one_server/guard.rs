@@ -37,11 +37,7 @@ async fn the_error_and_the_manual_give_the_same_advice_for_a_long_ttl() {
         include_str!("../../../docs/production.md"),
         include_str!("../../../docs/tutorial.md"),
     ] {
-        assert_contains!(
-            text,
-            "the default TTL, because a held lock is extended",
-            "`max_pause`"
-        );
+        assert_contains!(text, "because a held lock is extended", "`max_pause`");
     }
 }
 

@@ -10,7 +10,7 @@ async fn s13_a_restart_during_the_removal_of_max_ttl_gives_no_second_holder() {
         for is_extended in [true, false] {
             let masters = &masters::<3>()[..count];
             let holder = builder(masters).max_ttl(OLD_TTL).build().unwrap();
-            let mut request = holder.lock(KEY);
+            let mut request = holder.lock(KEY).ttl(TTL);
             if is_extended {
                 request = request.auto_extend().max_hold(OLD_TTL);
             }

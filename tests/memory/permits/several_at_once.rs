@@ -175,7 +175,7 @@ async fn parts_are_extended_during_the_wait_and_afterwards_only_on_request() {
     for auto_extend in [false, true] {
         let masters = masters::<3>();
         let taken = occupy(&redlock(&masters), 2).await;
-        let request = redlock(&masters).lock("gpu").some_of(3, 3);
+        let request = redlock(&masters).lock("gpu").some_of(3, 3).ttl(TTL);
         let waiter = spawn(if auto_extend {
             request.auto_extend()
         } else {

@@ -73,7 +73,7 @@ async fn s13_a_short_request_does_not_shorten_the_quarantine_of_the_usual_locks(
     let masters = masters::<5>();
     let first = crate::helpers::redlock(&masters);
     let second = crate::helpers::redlock(&masters);
-    let lock = first.lock(KEY).await.unwrap();
+    let lock = first.lock(KEY).ttl(10 * SECOND).await.unwrap();
     masters[..3].iter().for_each(restart);
     let request = second.lock(KEY).ttl(SECOND);
     let next = request.await.unwrap();

@@ -121,7 +121,7 @@ async fn s20_a_guard_turns_invalid_if_another_owner_came_first() {
 #[tokio::test(start_paused = true)]
 async fn s20_a_short_lock_costs_no_command_and_was_held_until_its_release() {
     let masters = masters::<3>();
-    let lock = redlock(&masters).lock(KEY).await.unwrap();
+    let lock = redlock(&masters).lock(KEY).ttl(QUARANTINE).await.unwrap();
     restart_all(&masters);
     sleep(ms(5_000)).await;
     assert_eq!(executed(&masters), [1; 3]);
