@@ -12,6 +12,10 @@ use crate::support::wait::eventually;
 const START_WORKER: &str = "ulimit -c 0; echo $PPID >supervisor; echo $$ >program
     setsid sh idle worker &";
 
+/// The watchdog learns of a new session only at its next scan, so this worker stays in the group.
+const START_WORKER_IN_GROUP: &str = "echo $PPID >supervisor; echo $$ >program
+    (trap '' HUP; exec sh idle worker) &";
+
 const FORWARDED: [Signal; 7] = [
     Signal::HUP,
     Signal::INT,
@@ -68,8 +72,14 @@ impl Ending {
         all.map(|(cause, code)| Self { cause, code }).collect()
     }
 
+    /// A killed command releases nothing, and leaves the job to its watchdog.
+    fn kills_command(self) -> bool {
+        matches!(self.cause, Cause::ToCommand(signal) if !FORWARDED.contains(&signal))
+    }
+
     fn script(self) -> String {
         match (self.cause, self.code) {
+            _ if self.kills_command() => format!("{START_WORKER_IN_GROUP} exec sleep 100"),
             (_, None) => format!("{START_WORKER} exec sleep 100"),
             (Cause::Nothing, Some(code)) => {
                 format!(
@@ -126,10 +136,7 @@ impl Ending {
             Some(run) => drop(run.status().await),
             None => terminal.unwrap().expect(PROMPT).await,
         }
-        // A killed command releases nothing, and leaves the job to its watchdog.
-        let is_killed =
-            matches!(self.cause, Cause::ToCommand(signal) if !FORWARDED.contains(&signal));
-        let is_left = !is_killed && is_running(worker);
+        let is_left = !self.kills_command() && is_running(worker);
         if is_left {
             kill_process(worker, Signal::KILL).unwrap();
         }

@@ -65,7 +65,7 @@ async fn a_name_is_one_short_line_whatever_the_owner_and_the_prefix_contain() {
     ];
     let mut clients = Vec::new();
     for (owner, prefix) in &cases {
-        let builder = server.builder();
+        let builder = server.builder().accept_risk(redquorum::Risk::OddPrefix);
         clients.push(client::connect(builder.owner(owner).key_prefix(&**prefix)).await);
     }
     let names = names(&server).await;

@@ -247,8 +247,9 @@ async fn s14_voter_slots_on_one_node_all_vote_and_the_slots_to_move_are_named() 
             voters == 3
         );
     }
-    // A node that has all slots also works as an independent master.
-    connect(support::builder().masters(shards.urls())).await;
+    // A node that has all slots also works as an independent master, if all clients use it so.
+    let independent = support::builder().masters(shards.urls());
+    connect(independent.accept_risk(redquorum::Risk::KeyPrefix)).await;
 }
 
 #[tokio::test]

@@ -71,7 +71,8 @@ async fn s21_probes_leave_data_alone() {
 async fn s21_probes_leave_data_alone_on_a_cluster() {
     let shards = Shards::start(1, 0).await;
     let node = &shards.nodes[0];
-    lock_beside(node, "", PROBES, || builder(&shards.urls())).await;
+    let independent = || builder(&shards.urls()).accept_risk(redquorum::Risk::KeyPrefix);
+    lock_beside(node, "", PROBES, independent).await;
 
     let cluster = || support::builder().cluster(shards.urls(), 1).ttl(LONG_TTL);
     let key = key_ending(node, cluster(), "}a").await;

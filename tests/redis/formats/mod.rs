@@ -4,12 +4,12 @@
 mod sample;
 mod stamps;
 
-use redquorum::{HoldError, HolderState, LockError, LockKind, Outcome, Redlock, Wait};
+use redquorum::{HoldError, HolderState, LockError, LockKind, Outcome, Redlock, Risk, Wait};
 
-use self::sample::scenes;
+use self::sample::{PERIOD, scenes};
 use crate::support;
 use crate::support::client::connect;
-use crate::support::kind::{DAY, PERIOD};
+use crate::support::kind::DAY;
 use crate::support::server::Server;
 use crate::support::wait::{eventually, finished};
 
@@ -18,7 +18,7 @@ const STOCK: &str = "stock";
 
 async fn start() -> (Server, Redlock) {
     let server = Server::start().await;
-    let redlock = connect(server.builder()).await;
+    let redlock = connect(server.builder().accept_risk(Risk::Calendar)).await;
     (server, redlock)
 }
 

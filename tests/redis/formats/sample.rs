@@ -12,7 +12,6 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::support::kind::PERIOD;
 use crate::support::server::Server;
 use crate::support::wait::LIMIT;
 
@@ -26,6 +25,9 @@ const SAMPLES: [&str; 8] = [
     include_str!("samples/7.txt"),
     include_str!("samples/8.txt"),
 ];
+
+/// The period of the recorded jobs.
+pub const PERIOD: Duration = Duration::from_secs(366 * 86_400);
 
 /// By so much a period begins early.
 const SKEW: Duration = Duration::from_secs(30);

@@ -18,7 +18,7 @@ const A_WHILE: Duration = Duration::from_millis(200);
 /// No master is skipped for a late reply, so each gets every command.
 async fn watched_lock(fleet: &Fleet, is_auto_extended: bool) -> Guard {
     let builder = fleet.builder().ttl(LONG_TTL).master_timeout(LIMIT);
-    let mut request = client::connect(builder).await.lock("a");
+    let mut request = client::connect(builder).await.lock("a").ttl(LONG_TTL);
     if is_auto_extended {
         request = request.auto_extend();
     }
@@ -140,11 +140,12 @@ async fn s11_masters_that_restart_empty_are_noticed_when_they_are_back() {
 }
 
 #[tokio::test]
-async fn a_lock_that_nobody_watches_is_not_looked_at() {
+async fn an_expiring_lock_that_nobody_watches_is_not_looked_at() {
     let fleet = Fleet::start(1).await;
     let redlock = fleet.client().await;
     let before = fleet[0].commandstats("get").await;
-    let _lock = redlock.lock("a").await.unwrap();
+    let expiring = redlock.lock("a").ttl(Duration::from_secs(10));
+    let _lock = expiring.await.unwrap();
     sleep(2 * A_WHILE).await;
     assert_eq!(fleet[0].commandstats("get").await, before);
 }

@@ -25,6 +25,8 @@ struct KeptLock {
     token: String,
     is_shared: bool,
     until: Duration,
+    /// An operator has tried to free it.
+    is_unlocked: bool,
 }
 
 impl ReservedTimes {
@@ -39,17 +41,24 @@ impl ReservedTimes {
         kept.any(|kept| kept.is_shared && kept.token == token)
     }
 
+    /// For how long the locks of dropped sections may still stay.
+    pub(crate) fn longest_left(&self) -> Duration {
+        let last = self.kept.iter().map(|kept| kept.until).max();
+        last.unwrap_or_default().saturating_sub(now())
+    }
+
     /// An operator frees this lock.
     pub(crate) fn unlock(&mut self, key: &str) {
         for kept in self.kept.iter_mut().filter(|kept| kept.key == key) {
-            kept.until = Duration::ZERO;
+            kept.is_unlocked = true;
         }
     }
 }
 
 pub(crate) fn granted(world: &World, lease: &Lease) {
     let is_in_the_way = |kept: &KeptLock| {
-        kept.key == lease.key && now() < kept.until && !(kept.is_shared && lease.is_shared)
+        let is_kept = now() < kept.until && !kept.is_unlocked;
+        kept.key == lease.key && is_kept && !(kept.is_shared && lease.is_shared)
     };
     if world.reservations.borrow().kept.iter().any(is_in_the_way) {
         let key = &lease.key;
@@ -94,7 +103,8 @@ impl Drop for UnfinishedSection {
                 key: text(self.lease.resource()),
                 token: token.to_owned(),
                 is_shared: self.is_shared,
-                until: if is_unlocked { Duration::ZERO } else { end },
+                until: end,
+                is_unlocked,
             });
         }
     }

@@ -101,7 +101,8 @@ impl Runner {
             run.world.done.get() == run.world.setting.clients
         })?;
         let remains = self.world.setting.remains(self.injector.memory_was_lost);
-        let remains = remains + Duration::from_secs(6);
+        let reserved = self.world.reservations.borrow().longest_left();
+        let remains = remains + reserved + Duration::from_secs(6);
         self.within(remains, "keys are left", |run| run.keys().is_empty())?;
         self.world.late_writes.borrow().check(&self.world)?;
         leaks::check(&self.world, &mut self.scheduler)

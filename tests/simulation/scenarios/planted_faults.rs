@@ -108,12 +108,12 @@ fn s12_extensions_that_need_no_heartbeat() {
 
 #[test]
 fn s12_a_guard_that_is_not_extended() {
-    is_found(Planted::ExpiringGuard, "P1", 0);
+    is_found(Planted::ExpiringGuard, "P1", 5);
 }
 
 #[test]
 fn s17_a_section_whose_time_is_not_reserved() {
-    is_found(Planted::UnreservedWrite, "in its reserved time", 0);
+    is_found(Planted::UnreservedWrite, "in its reserved time", 21);
 }
 
 #[test]

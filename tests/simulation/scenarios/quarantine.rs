@@ -7,7 +7,6 @@ use crate::engine::clock::{ms, now};
 use crate::engine::harness::{BEGIN, Simulation};
 use crate::engine::master::Kept;
 use crate::engine::server::{Facade, Next};
-use crate::workload::setting::DEFAULT_TTL;
 
 /// Servers that either claim to have started in 1970, or show no replication id.
 fn behind_facades(masters: usize, shows_replication: bool) -> Simulation {
@@ -27,7 +26,9 @@ fn behind_facades(masters: usize, shows_replication: bool) -> Simulation {
 fn s13_a_false_uptime_hides_no_restart_from_old_or_new_clients() {
     for (masters, shows_replication) in [(1, false), (1, true), (3, false)] {
         let mut sim = behind_facades(masters, shows_replication);
-        let restarted = BEGIN + ms(12_000);
+        // A server without replication ids may be a promoted replica.
+        let pause = if shows_replication { 10_000 } else { 25_000 };
+        let restarted = BEGIN + ms(pause + 2_000);
         let granted_after = |name| {
             async move |redlock: &Redlock| {
                 sleep(restarted + ms(100) - now()).await;
@@ -36,19 +37,19 @@ fn s13_a_false_uptime_hides_no_restart_from_old_or_new_clients() {
             }
         };
         let old = sim.start(0, granted_after("old"));
-        sim.run_until(11_500);
+        sim.run_until(pause + 1_500);
         let mut spared = sim.start(1, async |redlock| {
             redlock.lock("a").try_once().await.is_ok()
         });
-        sim.run_until(12_000);
+        sim.run_until(pause + 2_000);
         assert_eq!(spared.try_recv(), Ok(true), "only the first client waits");
 
         sim.world.restart_all();
         let new = sim.start(2, granted_after("new"));
-        sim.run_until(23_500);
-        for mut pause in [old, new] {
-            let pause = pause.try_recv().unwrap();
-            assert!(pause >= DEFAULT_TTL, "granted after {pause:?}");
+        sim.run_until(2 * pause + 3_500);
+        for mut waited in [old, new] {
+            let waited = waited.try_recv().unwrap();
+            assert!(waited >= ms(pause), "granted after {waited:?}");
         }
     }
 }

@@ -76,7 +76,7 @@ fn p4_a_reply_after_the_lease_leaves_a_release_unconfirmed_only_beside_a_deletio
             sim.world.masters[0].plant("a", "theirs");
         }
         let mut released = sim.start(0, async |redlock| {
-            let guard = redlock.lock("a").await.unwrap();
+            let guard = redlock.lock("a").ttl(ms(10_000)).await.unwrap();
             sleep(LAST_MOMENT).await;
             guard.release().await
         });

@@ -53,7 +53,8 @@ async fn hold(world: Rc<World>, late: Late, shelf: Shelf) {
     let redlock = client::redlock(&world, 0);
     redlock.masters().await;
     sleep(if late == Late::Repair { ACQUIRED } else { SENT } - now()).await;
-    let guard = Rc::new(redlock.lock("a").try_once().await.unwrap());
+    let request = redlock.lock("a").ttl(DEFAULT_TTL);
+    let guard = Rc::new(request.try_once().await.unwrap());
     shelf.set(Some((redlock, guard.clone())));
     if late == Late::Repair {
         sleep(SENT - now()).await;
@@ -150,7 +151,8 @@ fn s20_releases_follow_the_repairs_of_the_library_before_the_process_exits() -> 
         sleep(ACQUIRED - now()).await;
         let mut guards = Vec::new();
         for name in ["a", "b", "c"] {
-            guards.push(redlock.lock(name).try_once().await.unwrap());
+            let request = redlock.lock(name).ttl(DEFAULT_TTL);
+            guards.push(request.try_once().await.unwrap());
         }
         sleep(SENT - now()).await;
         // The library's thread repairs a lock as soon as it watches it.

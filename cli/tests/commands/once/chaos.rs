@@ -37,7 +37,7 @@ struct Period {
 /// Each period has its own length and so its own marker. With the wall clock, a slow host would
 /// slip into the next period unseen.
 fn once_per(period: usize) -> String {
-    format!("--once-per {}s", 300 * 86_400 + period)
+    format!("--once-per {}s", 350 * 86_400 + period)
 }
 
 fn command(program: &str, period: usize, flags: &str, host: usize) -> String {

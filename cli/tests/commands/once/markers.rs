@@ -30,8 +30,8 @@ async fn the_command_of_a_failed_run_works_in_another_shell() {
         "redquorum run job --key-prefix lock:",
         r#"redquorum run job -c "it's.toml""#,
         r#"redquorum run job -c "it's.toml" --key-prefix ''"#,
-        r#"redquorum run "it's \$a *" --key-prefix='-a b'"#,
-        "redquorum run 'two\nlines' --key-prefix '\t'",
+        r#"redquorum run "it's \$a *" --key-prefix='-a b' --accept-risk odd-prefix"#,
+        "redquorum run 'two\nlines' --key-prefix '\t' --accept-risk odd-prefix",
         &format!("REDQUORUM_CONFIG= redquorum run job --no-quarantine -m {url}"),
         &format!("REDQUORUM_CONFIG= REDQUORUM_MASTERS={url} redquorum run job --no-quarantine"),
     ] {

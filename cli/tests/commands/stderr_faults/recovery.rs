@@ -23,7 +23,7 @@ async fn a_reader_that_returns_gets_all_lines_in_order() {
     case.host.write("stop", "");
     assert_eq!(run.status().await, Some(3));
     let text = reading.await.unwrap();
-    let positions = ["fixed periods", "may forget this run", "the run failed"]
+    let positions = ["has quotes", "may forget this run", "the run failed"]
         .map(|part| text.find(part).unwrap_or_else(|| panic!("{}", text.trim())));
     assert!(positions.is_sorted(), "{}", text.trim());
 }

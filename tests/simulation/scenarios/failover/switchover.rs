@@ -80,7 +80,7 @@ impl Group {
             let redlock = failover_client::redlock(&world, client);
             redlock.masters().await;
             sleep(from.saturating_sub(now())).await;
-            let Ok(guard) = redlock.lock(resource).wait(wait).await else {
+            let Ok(guard) = redlock.lock(resource).ttl(DEFAULT_TTL).wait(wait).await else {
                 return;
             };
             let spec = LockSpec::of(resource.to_owned(), Kind::Alone, DEFAULT_TTL);

@@ -32,7 +32,7 @@ use crate::engine::runner;
 use crate::engine::scheduler::Scheduler;
 use crate::engine::server::Next;
 use crate::engine::world::World;
-use crate::workload::setting::{Planted, Setting};
+use crate::workload::setting::{DEFAULT_TTL, Planted, Setting};
 
 /// The variable `SEEDS` sets another number.
 const SEEDS: u64 = 12;
@@ -86,8 +86,8 @@ struct Plan {
     demoted: Duration,
     /// The first client is paused from the beginning of the incident until then.
     resumed: Duration,
-    /// The planted fault: the first client has no `max_pause`, so it does not monitor its plain
-    /// guards.
+    /// The planted fault: the first client has no `max_pause`, so it does not monitor the guards
+    /// that expire.
     is_unmonitored: bool,
 }
 
@@ -325,11 +325,12 @@ impl Trial {
             sleep(dice.millis(1, 300)).await;
             let request = redlock.lock(&resource);
             let kind = dice.below(4);
+            let expiring = request.clone().ttl(DEFAULT_TTL);
             let guard = match kind {
-                0 => request.shared().await,
-                1 => request.fenced().await.map(Guard::from),
-                2 => request.auto_extend().await,
-                _ => request.await,
+                0 => expiring.shared().await,
+                1 => expiring.fenced().await.map(Guard::from),
+                2 => request.await,
+                _ => expiring.await,
             };
             let Ok(guard) = guard.map(Rc::new) else {
                 continue;
@@ -427,7 +428,7 @@ fn a_holder_that_reaches_the_new_server_in_time_stays_alone() {
 }
 
 #[test]
-fn plain_guards_that_are_not_monitored_are_found() {
+fn expiring_guards_that_are_not_monitored_are_found() {
     let finds = |seed| {
         let plan = Plan {
             is_unmonitored: true,

@@ -99,11 +99,11 @@ fn a_late_master_is_skipped_only_after_the_master_timeout() {
     {
         let mut sim = Simulation::with_timeout(3, timeout);
         let mut granted = sim.start(0, async move |redlock| {
-            let first = redlock.lock("a").await.unwrap();
+            let first = redlock.lock("a").ttl(ms(10_000)).await.unwrap();
             sleep(ms(100)).await;
             let (extended, ()) = tokio::join!(first.extend(ms(10_000)), sleep(ms(stalled_for)));
             extended.unwrap();
-            let second = redlock.lock("b").await.unwrap();
+            let second = redlock.lock("b").ttl(ms(10_000)).await.unwrap();
             sleep(ms(100)).await;
             second.granted()
         });

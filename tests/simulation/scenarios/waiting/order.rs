@@ -5,11 +5,12 @@ use redquorum_test_support::kind::Kind::{self, OneOf, Shared};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    ROUND_TRIP, Room, SETTLE, connect, hold, hold_plain, play, queue, queue_plain, run_everywhere,
+    ROUND_TRIP, Room, SETTLE, connect, hold, play, queue, queue_plain, run_everywhere,
     served_within,
 };
 use crate::engine::clock::ms;
 use crate::engine::world::World;
+use crate::workload::setting::DEFAULT_TTL;
 
 /// A job runs only once, and a minimum hold outlasts its release.
 fn takes_turns(kind: Kind) -> bool {
@@ -76,7 +77,9 @@ fn s19_silent_waiters_lose_their_places_together() {
 #[test]
 fn p3_a_holder_that_came_between_wakes_the_first_waiter() {
     play(1, async |world| {
-        let _deleted = hold_plain(world).await;
+        // A holder whose lock is extended would notice the deletion, and wake the waiter itself.
+        let expiring = connect(world).await.lock("a").ttl(DEFAULT_TTL);
+        let _deleted = expiring.await.unwrap();
         let first = queue_plain(world).await;
         run_everywhere(world, "DEL a");
         let between = connect(world).await.lock("a").try_once().await.unwrap();

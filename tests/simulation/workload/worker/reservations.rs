@@ -43,6 +43,10 @@ impl Reservations {
         let wanted = (0..count).map(reservation).collect();
         Self { ttl, wanted }
     }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.wanted.is_empty()
+    }
 }
 
 impl Worker {

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use redquorum::{HoldError, LeaseHandle, LossReason};
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::heartbeat::Heartbeat;
@@ -46,7 +47,18 @@ impl Worker {
             max_hold,
             heartbeat,
         };
+        // The caller of some sections that reserve time gives up halfway (S17).
+        let planted = self.world.setting.planted;
+        let gives_up = matches!(planted, Planted::Nothing | Planted::UnreservedWrite)
+            && !reservations.is_empty()
+            && self.dice.chance(50);
+        let has_begun = Notify::new();
+        let giving_up = async {
+            has_begun.notified().await;
+            sleep(length / 2).await;
+        };
         let section = async |lease: LeaseHandle| {
+            has_begun.notify_one();
             tokio::select! {
                 biased;
                 () = self.section(spec, waiter, lease.clone(), length, heartbeat) => {}
@@ -62,7 +74,11 @@ impl Worker {
                 Kind::OneOf(permits) => request.one_of(permits).hold(section).await,
             }
         };
-        let held = self.in_time("hold", limit, holding).await;
+        let held = tokio::select! {
+            biased;
+            held = self.in_time("hold", limit, holding) => held,
+            () = giving_up, if gives_up => return self.tell(format_args!("dropped it")),
+        };
         if let Err(HoldError::Lost {
             reason: LossReason::MissedHeartbeat,
             ..
