@@ -18,7 +18,7 @@ async fn s09_s10_an_extension_that_comes_late_shortens_no_lock() {
         .await;
     let proxy = fleet.proxies().await.remove(0);
     let redlock = client::connect(proxy.builder().ttl(LONG_TTL)).await;
-    let lock = redlock.lock("a").await.unwrap();
+    let lock = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
 
     proxy.hold_requests_with("2000");
     let held_up = lock.extend(2 * SECOND).await.unwrap_err();

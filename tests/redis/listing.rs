@@ -23,11 +23,13 @@ async fn every_kind_is_listed_and_unlocked(builder: Builder, fault: impl FnOnce(
     let worker = client::connect(builder.clone().owner("worker-1")).await;
     let operator = client::connect(builder.owner("operator")).await;
     fault();
-    let exclusive = worker.lock("a").fenced().await.unwrap();
+    // A holder whose lock is extended could put its key back during `unlock`.
+    let expiring = |name: &[u8]| worker.lock(name).ttl(LONG_TTL);
+    let exclusive = expiring(b"a").fenced().await.unwrap();
     let mut others = Vec::new();
     for _ in 0..2 {
-        others.push(worker.lock(b"b\xff").shared().await.unwrap());
-        others.push(worker.lock("gpu").one_of(2).await.unwrap().into());
+        others.push(expiring(b"b\xff").shared().await.unwrap());
+        others.push(expiring(b"gpu").one_of(2).await.unwrap().into());
     }
     let kept = worker.lock("kept").min_hold(LONG_TTL).await.unwrap();
     kept.release().await.unwrap();

@@ -77,7 +77,8 @@ async fn s16_two_owners_by_clocks_that_jumped_are_told_apart_by_the_resource() {
     let fleet = Fleet::start(3).await;
     let resource = Server::start().await;
     let redlock = connect(patient(fleet.builder()).ttl(LONG_TTL)).await;
-    let first = redlock.lock("a").fenced().await.unwrap();
+    // A lock that is extended would notice its loss.
+    let first = redlock.lock("a").ttl(LONG_TTL).fenced().await.unwrap();
     fleet.until_held(&first.lease()).await;
     for master in fleet.iter().take(2) {
         master.run("PEXPIRE a 0").await;

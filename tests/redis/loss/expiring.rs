@@ -33,7 +33,7 @@ async fn the_warning_needs_no_timer_and_comes_while_masters_hang() {
 async fn s11_the_warning_has_the_lock_watched() {
     let fleet = Fleet::start(1).await;
     let redlock = client::connect(fleet.builder().ttl(LONG_TTL)).await;
-    let guard = redlock.lock("a").await.unwrap();
+    let guard = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
     let warning = tokio::spawn(guard.expiring(TTL));
     let is_tracked = async || fleet[0].tracked_keys().await > 0;
     eventually("the lock is watched", is_tracked).await;

@@ -16,18 +16,20 @@ async fn a_master_that_has_lost_its_scripts_is_given_all_of_them_with_the_next_r
         .run(&format!("ACL SETUSER default -{release} +evalsha"))
         .await;
     let redlock = fleet.client().await;
+    // The scripts of extensions would change the count.
+    let lock = || redlock.lock("a").ttl(LONG_TTL);
     let unknown = async || {
         let errors = server.info("errorstats", "errorstat_NOSCRIPT").await;
         errors.unwrap_or_default()
     };
-    redlock.lock("a").await.unwrap().release().await.unwrap();
+    lock().await.unwrap().release().await.unwrap();
     server.run("SCRIPT FLUSH").await;
-    redlock.lock("a").await.unwrap().release().await.unwrap();
+    lock().await.unwrap().release().await.unwrap();
     let before = unknown().await;
     assert_eq!(before, "count=1");
-    let fenced = redlock.lock("a").fenced().await.unwrap();
+    let fenced = lock().fenced().await.unwrap();
     fenced.release().await.unwrap();
-    let share = redlock.lock("a").shared().await.unwrap();
+    let share = lock().shared().await.unwrap();
     share.release().await.unwrap();
     assert_eq!(unknown().await, before);
 }
