@@ -271,6 +271,20 @@ pub(crate) const ADDRESS_CHECK_SPREAD: Duration = secs(5);
 /// for that. The dial follows within half a second, and S13 allows 13 s.
 pub(crate) const ADDRESS_CHECK_AFTER_HANG_WITHIN: Duration = secs(12);
 
+/// While the primary lacks a replica, a client checks its address again and again. The interval
+/// begins at this length, which is above the time between two counts of the replicas.
+pub(crate) const FIRST_ADDRESS_RECHECK_INTERVAL: Duration = secs(6);
+
+/// The interval grows to this length. With a longer one, a client could stay on the old primary
+/// beyond the overlap.
+pub(crate) const LAST_ADDRESS_RECHECK_INTERVAL: Duration = ADDRESS_CHECK_AFTER_HANG_WITHIN;
+
+/// The interval is longer still if all clients together would make more handshakes than this.
+pub(crate) const FLEET_RECHECKS_PER_SECOND: u32 = 20;
+
+/// A replica that has been missing for this long is taken to be retired.
+pub(crate) const ADDRESS_RECHECKS_END_AFTER: Duration = secs(3_600);
+
 /// The initial interval between tries to prove that a promotion was a switchover, which lost no
 /// write.
 pub(crate) const SWITCHOVER_POLL: Duration = ms(50);

@@ -213,3 +213,28 @@ impl HalfOpenPipe {
 async fn s13_clients_leave_a_replaced_primary_that_still_lists_its_replica() {
     join_all([1, 2].map(assert_leaves_a_cut_off_primary)).await;
 }
+
+/// The check that follows the loss of the replica still finds the old primary.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn s13_a_holder_follows_an_address_that_moves_long_after_the_promotion() {
+    let (old, new) = tokio::join!(Server::start(), Server::start());
+    new.follow(&old).await;
+    let address = Proxy::in_front_of(old.addr()).await;
+    let builder = || Redlock::builder().masters([address.url()]);
+    let holder = client::connect(builder()).await;
+    let guard = holder.lock("held").await.unwrap();
+
+    let before = address.connections();
+    new.run("REPLICAOF NO ONE").await;
+    eventually("the address was checked three times", async || {
+        address.connections() >= before + 3
+    })
+    .await;
+    address.lead_to(new.addr());
+
+    let rival = client::connect(builder()).await;
+    let error = rival.lock("held").fail_if_busy().await.unwrap_err();
+    assert!(error.is_busy(), "{error}");
+    assert!(old.client_ids().await.is_empty());
+    guard.release().await.unwrap();
+}

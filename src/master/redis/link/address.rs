@@ -69,11 +69,16 @@ pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled 
                 let for_replica = session.status.address_checks.last_requested();
                 let is_first = for_replica > checked.max(last_dial);
                 let priority = if is_first { Priority::AddressCheck } else { Priority::Trial };
-                if last_requested() > checked
+                let is_requested = last_requested() > checked;
+                // A recheck that fails is not repeated, because the next one follows.
+                let is_recheck = !is_requested
+                    && session.status.address_rechecks.last_requested() > checked.max(last_dial);
+                if (is_requested || is_recheck)
                     && let Some(dial) = link.begin_dial(&session.endpoint, priority)
                 {
                     last_dial = Some(dial.began);
-                    trials.push(join(ready(dial.began), reach_another_server(link, session, dial)));
+                    let began = ready(dial.began);
+                    trials.push(join(began, reach_another_server(link, session, dial, is_recheck)));
                 }
             }
         }
@@ -85,6 +90,7 @@ async fn reach_another_server(
     link: &Link,
     session: &Session,
     dial: Dial,
+    is_recheck: bool,
 ) -> Result<Option<Dialled>, Diagnosis> {
     let trial = link.dialer.open(dial).await?;
     let new = &trial.connection;
@@ -102,6 +108,9 @@ async fn reach_another_server(
         Ok(false) => {
             link.master_info
                 .record_at_address(&session.status, trial.dial.began);
+            if is_recheck {
+                trial.dial.end_without_charge();
+            }
             Ok(None)
         }
         Err(error) => Err(faults::connect_fault(&error)),

@@ -20,8 +20,8 @@
 //! primary which has not been confirmed for 6 s (S23).
 //!
 //! If a fixed address moves and nobody demotes the old primary, the only sign there is a replica
-//! that has stopped acknowledging. So a `Redlock` then dials the address once more.
-//! `replicas/schedule.rs` decides when. Like `Liveness` and `Budget`, it does no I/O.
+//! that has stopped acknowledging. So a `Redlock` then dials the address again, for up to an hour.
+//! `replicas/schedule.rs` and `absence.rs` decide when. Like `Liveness` and `Budget`, they do no I/O.
 //!
 //! No client dials to find the cause of a fault. Only `redquorum status` dials each address of a
 //! host name, to compare the servers there (`query/host_name.rs`).

@@ -75,6 +75,13 @@ impl Dial {
     pub(crate) fn succeed(mut self) {
         self.outcome = Outcome::Useful;
     }
+
+    /// Ends a dial that has its own limit on frequency, and leaves the backoff as it is. A backoff
+    /// that such dials had lengthened would delay the next reconnect.
+    pub(crate) fn end_without_charge(mut self) {
+        self.end();
+        self.outcome = Outcome::Free;
+    }
 }
 
 impl Drop for Dial {

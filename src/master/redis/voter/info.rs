@@ -85,6 +85,8 @@ pub(crate) struct Info {
     pub(super) never_evicts: bool,
     /// `maxmemory` is 0, so the eviction policy has no effect.
     pub(super) has_no_memory_limit: bool,
+    /// The connections of all clients, also those of other applications.
+    pub(super) connections: u64,
     pub(super) replicas: u64,
     /// The replicas for which the server shows a line of their own.
     pub(super) replica_lines: Vec<ReplicaLine>,
@@ -318,6 +320,7 @@ impl Info {
             can_check_acl: fields.contains_key("rdb_saves"),
             never_evicts: policy == Some(&"noeviction"),
             has_no_memory_limit: number("maxmemory") == Some(0),
+            connections: number("connected_clients").unwrap_or_default(),
             replicas: number("connected_slaves").unwrap_or_default(),
             replica_lines: (0..)
                 .map_while(|number| fields.get(&*format!("slave{number}")))

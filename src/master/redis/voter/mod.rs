@@ -13,7 +13,7 @@ mod switchover;
 mod unrelated;
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -84,10 +84,14 @@ pub(crate) struct ServerStatus {
     pub(crate) overlaps: Option<Overlaps>,
     /// When the latest `INFO` was asked for, and the replicas that it has shown.
     pub(crate) replicas: watch::Sender<(Instant, Replicas)>,
+    /// How many connections the latest `INFO` has shown.
+    pub(crate) connections: AtomicU64,
     /// When the latest hang began from which the connection has recovered.
     pub(crate) last_hang: watch::Sender<Option<Instant>>,
     /// The requests for an address check that concern only this connection.
     pub(crate) address_checks: AddressChecks,
+    /// The requests that repeat such a check while a replica stays missing.
+    pub(crate) address_rechecks: AddressChecks,
     pub(crate) is_cluster_node: bool,
     /// The server's `SET NX` succeeds although a key of another type exists, such as a read lock.
     pub(crate) ignores_other_types: bool,
@@ -218,6 +222,7 @@ impl MasterInfo {
         if info.generation() == status.generation {
             let took = self.eligibility.clock.now().since(asked);
             let replicas = Replicas::of(&info, took);
+            status.connections.store(info.connections, Relaxed);
             status.replicas.send_replace((counted, replicas));
         }
         if let Some((since, name)) = status.expected_stamp.zip(info.stamp_name())
@@ -361,8 +366,10 @@ impl MasterInfo {
             clock: Mutex::default(),
             overlaps,
             replicas: watch::Sender::new((Instant::now(), Replicas::of(&info, Duration::ZERO))),
+            connections: AtomicU64::new(info.connections),
             last_hang: watch::Sender::new(None),
             address_checks: AddressChecks::default(),
+            address_rechecks: AddressChecks::default(),
             is_cluster_node: info.is_cluster_node,
             ignores_other_types: info.ignores_other_types,
             pause,

@@ -36,6 +36,8 @@ pub(crate) struct Server {
     /// It refuses the commands that need more memory.
     pub(crate) is_out_of_memory: bool,
     pub(crate) refuses_logins: bool,
+    /// The connections of other applications, which only `INFO` shows.
+    pub(crate) other_connections: usize,
     /// What it tells its clients by itself.
     pub(crate) pushes: Vec<(i64, Vec<u8>)>,
     /// The clients that were killed by others.
@@ -135,6 +137,7 @@ impl Server {
             is_loading: false,
             is_out_of_memory: false,
             refuses_logins: false,
+            other_connections: 0,
             pushes: Vec::new(),
             killed: Vec::new(),
         }
@@ -418,12 +421,14 @@ impl Server {
         format!(
             "# Server\r\nredis_version:7.0.15\r\nrun_id:{run_id}\r\n\
              server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\r\n\
+             # Clients\r\nconnected_clients:{}\r\n\r\n\
              # Memory\r\nmaxmemory_policy:noeviction\r\n\r\n\
              # Persistence\r\nloading:{}\r\naof_enabled:{}\r\n\r\n\
              # Replication\r\n{}",
             (now - self.replication.hidden_lead) * 1000,
             // Both are whole seconds of its clock.
             now / 1000 - started / 1000,
+            self.clients.len() + self.other_connections,
             u8::from(self.is_loading),
             u8::from(self.options.durable),
             self.replication_info(),

@@ -73,7 +73,7 @@ fn s13_a_check_of_the_address_is_repeated_until_it_is_answered() {
 }
 
 /// Client 0 holds a lock, client 1 keeps requesting one, and client 2 is idle.
-fn with_three_clients(replicas: u32) -> Simulation {
+pub(super) fn with_three_clients(replicas: u32) -> Simulation {
     let mut sim = group(Route::Endpoint);
     sim.world.masters[0].set_replicas(replicas);
     sim.start(0, async |redlock| {
@@ -99,7 +99,7 @@ fn move_address(sim: &Simulation) {
 }
 
 /// Whether the old primary has no connection at the end of the overlap.
-fn have_all_left(sim: &mut Simulation, promoted: u64) -> bool {
+pub(super) fn have_all_left(sim: &mut Simulation, promoted: u64) -> bool {
     sim.run_until(promoted + 15_000);
     sim.world.masters[0].connections().is_empty()
 }
@@ -308,8 +308,9 @@ fn s13_a_lost_replica_is_remembered_through_a_reconnect() {
 }
 
 #[test]
-fn p5_a_lost_replica_costs_one_dial_for_each_connection_at_most() {
+fn p5_on_a_crowded_server_a_lost_replica_costs_one_dial_for_each_connection_at_most() {
     let mut sim = with_three_clients(2);
+    sim.world.masters[0].server().other_connections = 10_000;
     sim.run_until(0);
     dials(&sim);
     sim.run_until(6_000);

@@ -5,6 +5,7 @@ mod back_to_back;
 mod backlog;
 mod frozen_primary;
 pub(super) mod held_locks;
+mod late_move;
 mod sentinel;
 mod switchover;
 

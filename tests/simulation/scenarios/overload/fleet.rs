@@ -145,8 +145,10 @@ fn behind_endpoint(setting: Setting) -> Setting {
     with_nodes(plan, setting)
 }
 
-/// Returns when all clients have checked their address. Dials are counted from then on.
+/// Returns when all clients have checked their address. Dials are counted from then on. The server
+/// shows so many connections that no client repeats its check without a hang.
 fn lose_replica_for_good(fleet: &mut Fleet) {
+    fleet.world.masters[0].server().other_connections = 100_000;
     fleet.world.masters[0].set_replicas(1);
     fleet.run_for(ms(12_000));
     fleet.world.network().accepted = 0;
@@ -251,6 +253,40 @@ fn p5_the_address_checks_of_a_fleet_cost_no_held_lock() {
     for fault in [Fault::LostReplica, Fault::StallAndLostReplica] {
         let recovery = recover(setting(100, 1), HOLDERS, ms(40), fault);
         assert_eq!(recovery.losses, [""; 0]);
+    }
+}
+
+/// Returns the most dials in any ten seconds, once each client has made its first check.
+fn most_rechecks(clients: usize, handshake: Duration, time: Duration) -> usize {
+    let mut fleet = Fleet::start(behind_endpoint(setting(clients, 1)), HOLDERS, 10);
+    fleet.settle();
+    fleet.set_costs(costs(handshake));
+    fleet.world.masters[0].set_replicas(1);
+    fleet.run_for(ms(11_000));
+    let mut most = 0;
+    for _ in 0..time.as_secs() / 10 {
+        let before = fleet.dials();
+        fleet.run_for(ms(10_000));
+        most = most.max(fleet.dials() - before);
+    }
+    let results = fleet.results.take();
+    assert_eq!([results.errors, results.losses].concat(), [""; 0]);
+    most
+}
+
+#[test]
+fn p5_a_fleet_rechecks_its_address_at_most_20_times_a_second() {
+    let most = most_rechecks(150, ms(20), ms(40_000));
+    assert!((1..=200).contains(&most), "{most}");
+}
+
+#[test]
+#[ignore = "needs an optimised build: make simulate-fleet"]
+fn p5_a_large_fleet_rechecks_its_address_at_most_20_times_a_second() {
+    for clients in [64, 200, 1_000] {
+        let most = most_rechecks(clients, ms(2), ms(200_000));
+        println!("{clients} clients: at most {most} dials in 10 s");
+        assert!((1..=200).contains(&most));
     }
 }
 

@@ -1,16 +1,20 @@
 //! Requests a check of a fixed address when its primary lacks a replica, because that replica may
 //! have been promoted. A primary that nobody demotes shows no other sign of a failover.
 //!
-//! `schedule.rs` decides when. This file tells it what the connection sees, and takes its steps.
+//! `schedule.rs` decides when, and `absence.rs` repeats the check while the replica stays away. This
+//! file tells them what the connection sees, and takes their steps.
 
+mod absence;
 mod schedule;
 
 use std::future::pending;
+use std::sync::atomic::Ordering::Relaxed;
 
 use futures::future::OptionFuture;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
+use self::absence::Absence;
 use self::schedule::{Schedule, Step};
 use super::Link;
 use super::upkeep::until_responsive;
@@ -22,6 +26,7 @@ use crate::master::redis::session::Session;
 pub(super) struct ReplicaWatch {
     term: Term,
     schedule: Schedule,
+    absence: Absence,
 }
 
 impl ReplicaWatch {
@@ -36,16 +41,25 @@ impl ReplicaWatch {
         let has_taken_over = term.is_in_overlap(link.master_info.eligibility.clock.now())
             || term.is_continued() && is_another;
         let before = previous.as_ref().map(|before| before.schedule.seen());
-        let seen = before.filter(|_| !(is_another && has_taken_over)).cloned();
+        let (seen, mut absence) = previous
+            .as_ref()
+            .filter(|_| !(is_another && has_taken_over))
+            .map(|before| (before.schedule.seen().clone(), before.absence.clone()))
+            .unwrap_or_default();
         let jitter = link.master_info.address_check_jitter();
-        let mut schedule = Schedule::new(now, jitter, found, seen.unwrap_or_default());
+        let mut schedule = Schedule::new(now, jitter, found, seen);
+        absence.record_count(now, found, schedule.seen());
         let is_late = now - dial.began >= link.timeouts.connect;
         if is_late && !has_taken_over && session.status.overlaps.is_some() {
             schedule.record_late_handshake(now, before);
         }
         // The address may have moved while the server kept the handshake waiting.
         schedule.record_hang(now, dial.began);
-        Self { term, schedule }
+        Self {
+            term,
+            schedule,
+            absence,
+        }
     }
 
     /// The proof of a switchover may have replaced the term since the handshake.
@@ -74,9 +88,18 @@ impl ReplicaWatch {
         session: &Session,
         count_is_due: &Notify,
     ) -> ! {
-        let (status, schedule) = (&session.status, &mut self.schedule);
+        let (status, schedule, absence) = (&session.status, &mut self.schedule, &mut self.absence);
         let mut hangs = status.last_hang.subscribe();
         let mut counts = status.replicas.subscribe();
+        let connected = Instant::now();
+        let next_recheck = |absence: &Absence| {
+            // A check by another connection of this client counts too, and so does one that has failed.
+            let last_check = Some(connected)
+                .max(link.master_info.last_at_address(status))
+                .max(status.address_rechecks.last_requested());
+            let jitter = link.master_info.address_check_jitter();
+            absence.next_check(last_check, status.connections.load(Relaxed), jitter)
+        };
         loop {
             tokio::select! {
                 biased;
@@ -89,12 +112,18 @@ impl ReplicaWatch {
                 Ok(()) = counts.changed() => {
                     let (asked, found) = &*counts.borrow_and_update();
                     schedule.record_count(Instant::now(), *asked, found);
+                    absence.record_count(Instant::now(), found, schedule.seen());
                 }
                 Some(()) = OptionFuture::from(schedule.timeout().map(sleep_until)) => {
                     match schedule.tick(Instant::now()) {
                         Some(Step::Count) => count_is_due.notify_one(),
                         Some(Step::Check { as_of }) => status.address_checks.request_as_of(as_of),
                         None => {}
+                    }
+                }
+                Some(()) = OptionFuture::from(next_recheck(absence).map(sleep_until)) => {
+                    if next_recheck(absence).is_some_and(|due| due <= Instant::now()) {
+                        status.address_rechecks.request();
                     }
                 }
             }
