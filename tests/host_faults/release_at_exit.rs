@@ -12,27 +12,33 @@ use crate::support::{self, client, process};
 
 const KINDS: [Kind; 4] = [Kind::Plain, Kind::Shared, Kind::OneOf, Kind::LockAll];
 
-/// Does what `#[tokio::main]` does with a `main` that returns while it holds a guard.
-fn hold_and_exit(urls: Vec<String>, kind: Kind, is_multi_thread: bool) -> ! {
+/// Does what `#[tokio::main]` does with a `main` that returns while it holds a guard. If the masters
+/// stall, they execute the release only if the process stays connected.
+fn hold_and_exit(urls: Vec<String>, kind: Kind, is_multi_thread: bool, stalls: bool) -> ! {
     let mut builder = match is_multi_thread {
         true => Builder::new_multi_thread(),
         false => Builder::new_current_thread(),
     };
     builder.enable_all().build().unwrap().block_on(async {
-        let redlock = client::connect(support::builder().masters(urls).ttl(DAY)).await;
+        let redlock = client::connect(support::builder().masters(&urls).ttl(DAY)).await;
         let _held = kind.call(&redlock, "a").acquire(LIMIT).await.unwrap();
+        for url in urls.iter().filter(|_| stalls) {
+            let mut server = redis::Client::open(url.as_str()).unwrap();
+            let pause = redis::cmd("CLIENT").arg(&["PAUSE", "200", "WRITE"]).take();
+            pause.exec(&mut server).unwrap();
+        }
     });
     std::process::exit(0)
 }
 
 #[test]
 fn s17_a_guard_that_is_dropped_as_main_returns_is_released() {
-    if let Some((urls, kind, is_multi_thread)) = process::argument::<(_, usize, _)>() {
-        hold_and_exit(urls, KINDS[kind], is_multi_thread);
+    if let Some((urls, kind, is_multi_thread, stalls)) = process::argument::<(_, usize, _, _)>() {
+        hold_and_exit(urls, KINDS[kind], is_multi_thread, stalls);
     }
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        for (masters, each_way) in [(1, 0), (3, 0), (3, 20)] {
+        for (masters, each_way, stalls) in [(1, 0, false), (3, 0, false), (3, 20, false), (1, 0, true), (3, 0, true)] {
             let fleet = Fleet::start(masters).await;
             let proxies = fleet.proxies().await;
             let mut urls = fleet.urls();
@@ -45,7 +51,7 @@ fn s17_a_guard_that_is_dropped_as_main_returns_is_released() {
             }
             for run in 0..16 {
                 let kind = run % KINDS.len();
-                let mut program = process::this_test(&(&urls, kind, run % 8 < 4));
+                let mut program = process::this_test(&(&urls, kind, run % 8 < 4, stalls));
                 let output = finished(program.kill_on_drop(true).output()).await.unwrap();
                 assert!(output.status.success(), "{output:?}");
                 let key = KINDS[kind].key("a");
@@ -56,7 +62,7 @@ fn s17_a_guard_that_is_dropped_as_main_returns_is_released() {
                     }
                     having <= masters / 2
                 };
-                eventually(&format!("run {run} has released its lock"), is_free).await;
+                eventually(&format!("run {run} on {masters} masters has released its lock; stall: {stalls}"), is_free).await;
                 fleet.run("FLUSHDB").await;
             }
         }
