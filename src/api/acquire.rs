@@ -221,7 +221,7 @@ impl<K: Kind> Request<K> {
     /// # Panics
     ///
     /// If the section panics: unlike `tokio::spawn`, the call passes the panic on to its caller. The
-    /// lock is released then.
+    /// lock is released then, or when the time that the section has reserved is over.
     ///
     /// # Cancel safety
     ///

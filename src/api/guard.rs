@@ -117,8 +117,8 @@ impl Guard {
     /// ```
     ///
     /// If a section is dropped unfinished, as by its caller's timeout or a drain, its lock stays
-    /// taken until the reserved time is over. A section that returns, or a guard that is dropped,
-    /// releases the lock at once.
+    /// taken until the reserved time is over. In nested sections, reserve the time on each lease. A
+    /// section that returns, or a guard that is dropped, releases the lock at once.
     ///
     /// A write can still be delayed on its way to the resource. If a late write would do harm, make
     /// the write idempotent, or use a [fencing token](crate::Request::fenced).

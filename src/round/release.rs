@@ -1,11 +1,12 @@
 //! Sends a release, waits for its verdict, and leaves the retries to the connections.
 //! [`PendingRelease`] says which those are.
 
-use std::mem;
 use std::sync::Arc;
+use std::{future, mem};
 
+use futures::future::OptionFuture;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::record::{PendingRelease, Retries};
@@ -17,7 +18,7 @@ use crate::round::replies::Replies;
 use crate::round::{VoteCounter, run};
 use crate::runtime::exit::ExitDelay;
 use crate::runtime::receipt::Receipts;
-use crate::settings::timing::RELEASE_GRACE;
+use crate::settings::timing::{RELEASE_AT_EXIT, RELEASE_GRACE};
 
 impl Claim {
     /// The owner's release. Nothing is left to do when the claim is dropped.
@@ -407,17 +408,32 @@ impl ReleaseState {
         let quorum = masters.settings.quorum;
         let mut unconfirmed = masters.background.unconfirmed.subscribe();
         let runtime = self.coordinator.background_runtime(masters);
-        let exit_delay = self.delays_exit.then(ExitDelay::for_quorum);
+        let exit = self
+            .delays_exit
+            .then(|| delay_exit(self.coordinator.clone()));
         runtime.spawn(async move {
-            let _exit_delay = exit_delay;
             let mut free = kept.subscribe();
             tokio::select! {
                 biased;
                 _ = timeout(life, free.wait_for(|free| quorum.is_met_by(free.len()))) => {}
                 // The channel closes with the coordinator. No shutdown can follow then.
                 _ = unconfirmed.changed() => {}
+                Some(()) = OptionFuture::from(exit) => {}
             }
         });
         confirmations
+    }
+}
+
+/// Delays the exit of the process from this call until the future is dropped. The retries of a
+/// release end with the coordinator, which `main` drops right after its last guard. So the future
+/// keeps the coordinator for as long as an exit would wait.
+fn delay_exit(coordinator: Arc<Coordinator>) -> impl Future<Output = ()> {
+    let delay = ExitDelay::for_quorum();
+    async move {
+        let _delay = delay;
+        sleep(RELEASE_AT_EXIT).await;
+        drop(coordinator);
+        future::pending().await
     }
 }

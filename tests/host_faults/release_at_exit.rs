@@ -38,7 +38,13 @@ fn s17_a_guard_that_is_dropped_as_main_returns_is_released() {
     }
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        for (masters, each_way, stalls) in [(1, 0, false), (3, 0, false), (3, 20, false), (1, 0, true), (3, 0, true)] {
+        for (masters, each_way, stalls) in [
+            (1, 0, false),
+            (3, 0, false),
+            (3, 20, false),
+            (1, 0, true),
+            (3, 0, true),
+        ] {
             let fleet = Fleet::start(masters).await;
             let proxies = fleet.proxies().await;
             let mut urls = fleet.urls();
@@ -62,7 +68,13 @@ fn s17_a_guard_that_is_dropped_as_main_returns_is_released() {
                     }
                     having <= masters / 2
                 };
-                eventually(&format!("run {run} on {masters} masters has released its lock; stall: {stalls}"), is_free).await;
+                eventually(
+                    &format!(
+                        "run {run} on {masters} masters has released its lock; stall: {stalls}"
+                    ),
+                    is_free,
+                )
+                .await;
                 fleet.run("FLUSHDB").await;
             }
         }
