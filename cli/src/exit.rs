@@ -134,9 +134,9 @@ impl Exit {
 /// The part of the library's advice for a long TTL that the command has its own words for.
 const LONG_WORK_ADVICE: &str = "because a held lock is extended";
 
-/// Whether the library's message blames a long TTL for a quarantine.
-pub fn blames_ttl(message: &str) -> bool {
-    message.contains(LONG_WORK_ADVICE)
+/// Whether the library's message blames a long TTL or a hidden `INFO` for a quarantine.
+pub fn names_cause_of_quarantine(message: &str) -> bool {
+    message.contains(LONG_WORK_ADVICE) || message.contains("can't be identified")
 }
 
 /// The library's message. Its advice against a long TTL gets a note on how to limit a job instead.

@@ -8,7 +8,7 @@ use redquorum::{Fault, Holder, HolderInfo, Inspection, LockKind, Redlock};
 use tokio::time::{sleep, timeout};
 
 use crate::events;
-use crate::exit::blames_ttl;
+use crate::exit::names_cause_of_quarantine;
 use crate::locks::{FOREIGN, holder_names, master_faults};
 use crate::once::OnceJob;
 use crate::output::Output;
@@ -134,11 +134,12 @@ impl WantedLock<'_> {
         // The health check covers only plain locks with the default TTL, so its quorum may not be
         // enough for this request. That case is handled further down.
         if !states.has_quorum() {
-            // Use the request's own error only if it blames a long TTL for the quarantine. The
+            // Use the request's own error only if it names the cause of the quarantine. The
             // request sleeps through a quarantine, so its error lacks any later fault.
             let mut faults = states.masters().iter().flat_map(|master| &master.fault);
             let is_quarantine = faults.any(|fault| matches!(fault, Fault::Quarantined { .. }));
-            let error = events::quorum_error().filter(|error| is_quarantine && blames_ttl(error));
+            let error = events::quorum_error()
+                .filter(|error| is_quarantine && names_cause_of_quarantine(error));
             let remedy = if is_quarantine { QUARANTINE_REMEDY } else { "" };
             return Some(Obstacle::Masters(
                 error.unwrap_or_else(|| master_faults(&states) + remedy),

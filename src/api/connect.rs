@@ -208,7 +208,7 @@ fn report_from_states(
         Some(limit) if time_until_quorum > limit.max(CONNECT_POLL) => {
             Some(QuarantineNote::PauseNotLimited)
         }
-        _ => settings.long_ttl(settings.ttl).map(QuarantineNote::LongTtl),
+        _ => masters.cause_of_quarantine(settings.ttl),
     };
     report.quarantine_note = note.map(Box::new);
     report

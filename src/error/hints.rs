@@ -117,10 +117,8 @@ fn describe_quarantine(report: &RoundReport, rest: Rounded) -> String {
         1 => ("the server", "is", "it"),
         _ => ("the masters", "are", "they"),
     };
-    let state = format!(
-        "{} after a start or failover",
-        Fault::Quarantined { remaining: rest.0 }
-    );
+    let fault = Fault::Quarantined { remaining: rest.0 };
+    let state = format!("{fault} after a start or failover");
     match report.quarantine_note.as_deref() {
         Some(QuarantineNote::WriteRefusal(master, refusal)) => format!(
             "{refusal} [{master}]; {masters} {are} also in quarantine after a start or failover"
@@ -135,6 +133,10 @@ fn describe_quarantine(report: &RoundReport, rest: Rounded) -> String {
         Some(QuarantineNote::PauseNotLimited) => format!(
             "{masters} {are} {state}, because the ACL forbids the keys that `max_pause` needs; \
              allow the key prefix followed by {{*}}:since"
+        ),
+        Some(QuarantineNote::Unidentified) => format!(
+            "{masters} {are} {fault}, as after each new connection, because {they} can't be \
+             identified; allow +info, undo a renaming of INFO, or use a server with a run_id"
         ),
         None => format!(
             "{masters} {are} {state}, because {they} may have forgotten locks; \

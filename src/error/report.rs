@@ -78,6 +78,8 @@ pub(crate) enum QuarantineNote {
     LongTtl(LongTtl),
     /// `max_pause` is set, but the masters refuse the keys that it needs.
     PauseNotLimited,
+    /// The masters hide their ids, so a new process would meet the same pause.
+    Unidentified,
 }
 
 /// What ended a lease before its release.
@@ -203,7 +205,9 @@ impl RoundReport {
     pub(crate) fn long_ttl(&self) -> Option<LongTtl> {
         match self.quarantine_note.as_deref()? {
             QuarantineNote::LongTtl(setting) => Some(*setting),
-            QuarantineNote::WriteRefusal(..) | QuarantineNote::PauseNotLimited => None,
+            QuarantineNote::WriteRefusal(..)
+            | QuarantineNote::PauseNotLimited
+            | QuarantineNote::Unidentified => None,
         }
     }
 

@@ -73,6 +73,11 @@ pub(crate) trait Master: Send + Sync {
         None
     }
 
+    /// Whether the connected server hides its ids, so that each new connection has a pause.
+    fn is_unidentified(&self) -> bool {
+        false
+    }
+
     /// Queues a release without awaiting its reply, even if the master is [silent](Fault::Silent).
     /// Does nothing if the master is unreachable.
     fn send_unawaited(&self, release: &Arc<Command>);

@@ -90,11 +90,22 @@ impl Replies {
             let first = refusals.into_iter().next();
             first.map(|(master, refusal)| QuarantineNote::WriteRefusal(master, refusal))
         } else {
-            let setting = masters.settings.long_ttl(ttl.as_duration());
-            setting.map(QuarantineNote::LongTtl)
+            masters.cause_of_quarantine(ttl.as_duration())
         };
         report.quarantine_note = note.map(Box::new);
         report
+    }
+}
+
+impl Masters {
+    /// What has caused or lengthened the quarantine for a lock with this TTL, apart from a start or
+    /// a failover.
+    pub(crate) fn cause_of_quarantine(&self, ttl: Duration) -> Option<QuarantineNote> {
+        let unidentified = self.all.iter().filter(|master| master.is_unidentified());
+        if self.settings.quorum.is_blocked_by(unidentified.count()) {
+            return Some(QuarantineNote::Unidentified);
+        }
+        self.settings.long_ttl(ttl).map(QuarantineNote::LongTtl)
     }
 }
 

@@ -79,6 +79,11 @@ impl Master for RedisMaster {
         self.link.session().ok()?.write_refusal()
     }
 
+    fn is_unidentified(&self) -> bool {
+        let session = self.link.session();
+        session.is_ok_and(|session| session.status.generation.is_none())
+    }
+
     fn send_unawaited(&self, release: &Arc<Command>) {
         self.link.send_unawaited(release);
     }

@@ -133,6 +133,18 @@ async fn s13_where_info_is_forbidden_the_age_counts_from_the_connection() {
     assert_pauses(&cold(short_quarantine([url])), connected).await;
 }
 
+/// A new process would meet the same pause, so the error must not advise trying again.
+#[tokio::test]
+async fn where_info_is_forbidden_the_error_of_a_short_wait_names_that_cause() {
+    let server = Server::start().await;
+    let url = limited_user(&server, "-@dangerous").await;
+    let redlock = cold(Redlock::builder().masters([url]));
+    let request = redlock.lock("a").wait(Duration::from_secs(15));
+    let message = request.await.unwrap_err().to_string();
+    assert_contains!(message, "each new connection", "allow +info");
+    assert!(!message.contains("try again"), "{message}");
+}
+
 /// The old primary goes on granting locks until it is demoted, at the very end of the overlap.
 #[tokio::test]
 async fn s13_a_server_that_would_hide_a_failover_is_taken_to_have_had_one() {
