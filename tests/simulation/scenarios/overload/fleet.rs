@@ -243,7 +243,8 @@ fn p5_a_fleet_at_the_limit_of_the_manual_keeps_its_locks_in_a_restart() {
 fn p5_a_fleet_stays_well_if_its_primary_loses_a_replica() {
     let recovery = recover(setting(100, 1), HOLDERS, ms(20), Fault::LostReplica);
     assert_eq!(recovery.took, Duration::ZERO);
-    assert!(recovery.dials_per_connection <= 0.5);
+    // Each client has two connections, and has had time for its first check and one more.
+    assert!(recovery.dials_per_connection <= 1.0);
     assert_eq!(recovery.losses, [""; 0]);
 }
 
