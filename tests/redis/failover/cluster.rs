@@ -47,7 +47,7 @@ async fn three_nodes_of<'a>(shards: &'a Shards, name: &str) -> Vec<&'a Server> {
 async fn a_lock_of_each_kind_has_a_key_on_each_of_three_shards() {
     let shards = Shards::start_with(5, 0, DEFAULTS).await;
     let here = connect(patient(builder(&shards)).ttl(LONG_TTL)).await;
-    let there = connect(builder(&shards)).await;
+    let there = connect(patient(builder(&shards))).await;
     for kind in Kind::ALL {
         let name = format!("a{kind:?}");
         let held = kind

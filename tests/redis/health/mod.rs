@@ -4,6 +4,7 @@ mod forecasts;
 mod warnings;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use redquorum::Fault;
 use redquorum::simulation::{Connecting, Connector};
@@ -102,7 +103,9 @@ async fn a_server_that_refuses_writes_is_reported_with_cause_and_remedy() {
 async fn the_connection_that_extends_locks_is_checked_too() {
     let server = Server::start_with(&["--requirepass", "old"]).await;
     let redlock = cold(server.builder());
-    redlock.lock("a").await.unwrap().release().await.unwrap();
+    // A lock that is extended could open that connection before the password changes.
+    let expiring = redlock.lock("a").ttl(Duration::from_secs(10));
+    expiring.await.unwrap().release().await.unwrap();
     server.run("CONFIG SET requirepass new").await;
     until_unhealthy(&redlock, &["WRONGPASS"]).await;
 }
