@@ -41,10 +41,10 @@ impl ReservedTimes {
         kept.any(|kept| kept.is_shared && kept.token == token)
     }
 
-    /// For how long the locks of dropped sections may still stay.
-    pub(crate) fn longest_left(&self) -> Duration {
+    /// Until when the locks of dropped sections may stay.
+    pub(crate) fn last_end(&self) -> Duration {
         let last = self.kept.iter().map(|kept| kept.until).max();
-        last.unwrap_or_default().saturating_sub(now())
+        last.unwrap_or_default()
     }
 
     /// An operator frees this lock.

@@ -101,23 +101,24 @@ impl Runner {
             run.world.done.get() == run.world.setting.clients
         })?;
         let remains = self.world.setting.remains(self.injector.memory_was_lost);
-        let reserved = self.world.reservations.borrow().longest_left();
-        let remains = remains + reserved + Duration::from_secs(6);
+        let remains = remains + Duration::from_secs(6);
         self.within(remains, "keys are left", |run| run.keys().is_empty())?;
         self.world.late_writes.borrow().check(&self.world)?;
         leaks::check(&self.world, &mut self.scheduler)
     }
 
-    /// After this time something must be so.
+    /// After this time something must be so. The time counts from when no dropped section keeps its
+    /// lock any more (S17).
     fn within(
         &mut self,
         limit: Duration,
         otherwise: &str,
         so: impl Fn(&Self) -> bool,
     ) -> Result<(), String> {
-        let end = now() + limit;
+        let start = now();
         while !so(self) {
-            if now() >= end {
+            let kept_until = self.world.reservations.borrow().last_end();
+            if now() >= start.max(kept_until) + limit {
                 let under_way = self.world.under_way.borrow();
                 let keys = self.keys();
                 return Err(format!(
