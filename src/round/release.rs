@@ -102,6 +102,9 @@ impl Claim {
             None if wakes() => Action::ReleaseAndWake(self.masters.name),
             None => Action::Release,
         };
+        if self.token().is_shared() {
+            pending.record_shared();
+        }
         if self.has_margin {
             let life = pending.key_life.as_duration() + masters.settings.longest_overlap.get();
             pending.key_life = Ttl::new(life).unwrap_or(Ttl::MAX);

@@ -9,7 +9,8 @@
 //!    that same connection. Say a repair is held up there, and the connection breaks. A release
 //!    over the background connection finds no key, and the repair arrives after it.
 //! 3. If the background connections have sent a repair, they get a release of their own, to which
-//!    rule 1 applies.
+//!    rule 1 applies. So they do if the release keeps a reader's share, which a late extension would
+//!    lengthen again.
 //!
 //! A connection retries a release until the master confirms it, or the `Redlock` is gone
 //! (`master/unconfirmed.rs`). A late reply to the first copy saves the retry. If a connection breaks
@@ -227,6 +228,14 @@ impl PendingRelease {
                 Via::Background => own,
             },
             background: self.unconfirmed(),
+        }
+    }
+
+    /// Records that this is the release of a read lock. A share that is kept still has its token, so
+    /// an extension on its way acts like a repair (rule 3 above).
+    pub(crate) fn record_shared(&mut self) {
+        if self.keep_for.is_some() {
+            self.may_be_set_via[Via::Background as usize] = self.may_have_key;
         }
     }
 

@@ -301,7 +301,11 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     // A fair request reads distant masters, or meets two that refuse writes. Processes both read and
     // write. Permits are offered during a slow join. A holder hears of waiters after its release.
     let sick_minorities = [433, 605, 905, 917, 1661, 1841];
+    // An extension follows the release that keeps a reader's share, and a lock stays reserved for
+    // long after the faults.
+    let reserved_times = [1448, 1092];
     let seeds = (0..150)
+        .chain(reserved_times)
         .chain(sick_minorities)
         .chain(lost_commits)
         .chain(lost_connections)
