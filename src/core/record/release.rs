@@ -233,7 +233,7 @@ impl PendingRelease {
 
     /// Records that this is the release of a read lock. A share that is kept still has its token, so
     /// an extension on its way acts like a repair (rule 3 above).
-    pub(crate) fn record_shared(&mut self) {
+    pub fn record_shared(&mut self) {
         if self.keep_for.is_some() {
             self.may_be_set_via[Via::Background as usize] = self.may_have_key;
         }
