@@ -1,6 +1,7 @@
 //! Each variable as env files deliver it gives the clean result, or a message with the cause.
 
 use crate::shell::{Host, Ran, quoted};
+use crate::support::wait::eventually;
 
 /// What comes before and after the value, and the words that name it.
 const FORMS: [(&str, &str, &str); 11] = [
@@ -74,9 +75,12 @@ async fn each_variable_gives_the_clean_result_or_names_the_cause() {
     }
 
     // The exit status of `status` changes when the pause ends, so that must not happen among the rows.
-    let lock = format!("redquorum --config= -m {url} run a -- true");
-    let after_pause = with_variable(&host, "MAX_PAUSE", "3s", &lock).await;
-    assert_eq!(after_pause.status, Some(0), "{}", after_pause.err);
+    // Only `status` itself can tell, because a new client may wait a second longer than an earlier one.
+    eventually("the pause is over for a new client", async || {
+        let ran = with_variable(&host, "MAX_PAUSE", "3s", &quarantined).await;
+        ran.status == Some(0)
+    })
+    .await;
 
     let mut flaws = Vec::new();
     for (name, value, command, understood) in rows {
