@@ -15,7 +15,7 @@
 ///
 /// The name must be reserved, so that no lock has that key: see [`is_helper_key`].
 pub fn helper_key(lock: &[u8], name: &str) -> Vec<u8> {
-    let (open, close): (&[u8], &[u8]) = if has_hash_tag(lock) {
+    let (open, close): (&[u8], &[u8]) = if hash_tag(lock).is_some() {
         (b"", b":")
     } else {
         (b"{", b"}:")
@@ -51,13 +51,11 @@ pub fn is_helper_key(key: &[u8]) -> bool {
     })
 }
 
-/// Whether the text between the first `{` and the next `}` is not empty.
-fn has_hash_tag(key: &[u8]) -> bool {
-    let after = key.iter().position(|byte| *byte == b'{').map(|at| at + 1);
-    after.is_some_and(|after| {
-        let close = key[after..].iter().position(|byte| *byte == b'}');
-        close.is_some_and(|length| length > 0)
-    })
+/// The text between the first `{` and the next `}`, unless it is empty.
+pub(crate) fn hash_tag(key: &[u8]) -> Option<&[u8]> {
+    let rest = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
+    let length = rest.iter().position(|byte| *byte == b'}')?;
+    (length > 0).then(|| &rest[..length])
 }
 
 #[cfg(test)]

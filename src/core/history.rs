@@ -4,6 +4,7 @@
 //! seconds are B's *overlap*. B knows nothing of these locks, so its quarantine starts when the
 //! overlap ends. If C replaces B at 12:00:04, it inherits the rest.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::switchover::SeenPrimary;
@@ -47,6 +48,9 @@ pub struct Term {
     /// Set after a failover that provably lost no write (S27): the age of the data that the old
     /// primary handed over. It then replaces `age`, and the overlap counts as zero.
     inherited_age: Option<Age>,
+    /// The time since the server lost its data while it kept running, as in a flush. The data then
+    /// has a quarantine of its own, which has no overlap, and which no switchover ends.
+    data_age: Option<Age>,
     pause: LimitedPause,
 }
 
@@ -58,13 +62,29 @@ impl Term {
             overlap,
             takeover: Takeover::new(age, overlap, now),
             inherited_age: None,
+            data_age: None,
             pause: LimitedPause::Over,
         }
     }
 
-    /// A lower bound of the term's age. After a switchover, the age includes the previous primary's
-    /// term.
-    pub const fn age(self) -> Age {
+    /// A lower bound of the age of the server's data. After a switchover, the age includes the
+    /// previous primary's term.
+    pub fn age(self) -> Age {
+        let (server, data) = (self.server_age(), self.data_age);
+        let is_younger = |data: &Age| {
+            let both_known = data.known.max(server.known);
+            data.at(both_known) < server.at(both_known)
+        };
+        data.filter(is_younger).unwrap_or(server)
+    }
+
+    /// The time since the data was lost. It is unlimited if no loss is known.
+    fn time_since_emptied(self, now: Moment) -> Duration {
+        self.data_age.map_or(Duration::MAX, |age| age.at(now))
+    }
+
+    /// Like [`age`](Self::age), without regard to a flush.
+    pub(super) const fn server_age(self) -> Age {
         match self.inherited_age {
             Some(age) => age,
             None => self.age,
@@ -87,13 +107,15 @@ impl Term {
     pub fn votes_in(self, configured: Quarantine, ttl: Ttl, now: Moment) -> Duration {
         let full = self
             .quarantine(configured.in_full())
-            .remaining(ttl, self.age(), now);
+            .remaining(ttl, self.server_age(), now)
+            .max(configured.in_full().remaining(ttl, self.age(), now));
         let Some(limit) = configured.max_pause() else {
             return full;
         };
         // Use the greater age: the age inherited in a switchover can be less than the term's own,
         // and must not lengthen the pause.
-        let age = self.age.at(now).max(self.age().at(now));
+        let age = self.age.at(now).max(self.server_age().at(now));
+        let age = age.min(self.time_since_emptied(now));
         let limited = limit
             .saturating_sub(age)
             .max(self.pause.remaining(limit, now));
@@ -122,7 +144,7 @@ impl Term {
 
     /// Whether both values describe the same term, even if one value has more recent information.
     pub fn is_same(self, other: Self) -> bool {
-        self.age == other.age
+        (self.age, self.data_age) == (other.age, other.data_age)
     }
 
     const fn overlap(self) -> Duration {
@@ -133,13 +155,14 @@ impl Term {
     }
 
     pub(super) fn overlap_left(self, now: Moment) -> Duration {
-        self.overlap().saturating_sub(self.age().at(now))
+        self.overlap().saturating_sub(self.server_age().at(now))
     }
 
     /// The time since the overlap ended, that is, since a previous server could last grant locks.
     /// `None` during the overlap.
     pub(super) fn age_beyond_overlap(self, now: Moment) -> Option<Duration> {
-        self.age().at(now).checked_sub(self.overlap())
+        let age = self.server_age().at(now).checked_sub(self.overlap())?;
+        Some(age.min(self.time_since_emptied(now)))
     }
 
     pub(super) fn with_inherited_age(self, age: Age) -> Self {
@@ -170,6 +193,8 @@ pub struct History {
     /// The latest primary and the one before it, for the proof of a switchover.
     pub(super) primary: Option<SeenPrimary>,
     pub(super) previous: Option<SeenPrimary>,
+    /// The birth of the ledger that was last seen on the latest server.
+    birth: Option<Arc<str>>,
     /// Where the latest server has redirected this client to.
     redirected_to: Option<String>,
 }
@@ -201,6 +226,7 @@ impl History {
             None => Term::new(server.age, overlap, now),
             Some((known, server_term)) if server.identity.continues(known) => *server_term,
             Some((_, server_term)) => {
+                self.birth = None;
                 let inherited = server_term.overlap_left(now);
                 let mut next = Term::new(Age::since(now), overlap.max(inherited), now);
                 next.takeover.previous_at = server_term.takeover.at;
@@ -209,6 +235,41 @@ impl History {
         };
         self.latest_server = Some((server.identity, server_term));
         server_term
+    }
+
+    /// Records the birth of the ledger on the server for which [`enter`](Self::enter) has just
+    /// returned `server_term`, and returns the updated term. `emptied` is the age of a birth that
+    /// follows a loss of data.
+    ///
+    /// If this client has seen another birth there, the server has lost its data. It then counts
+    /// as restarted at `now`, so it has a quarantine, in which holders reclaim their locks (S20).
+    pub fn record_ledger(
+        &mut self,
+        mut server_term: Term,
+        birth: Option<Arc<str>>,
+        emptied: Option<Age>,
+        now: Moment,
+    ) -> Term {
+        match std::mem::replace(&mut self.birth, birth) {
+            known if known == self.birth => {}
+            None => server_term.data_age = emptied.or(server_term.data_age),
+            Some(_) => {
+                let mut takeover = Takeover::new(Age::since(now), Duration::ZERO, now);
+                takeover.previous_at = server_term.takeover.at;
+                server_term.takeover = server_term.takeover.followed_by(takeover);
+                server_term.data_age = Some(Age::since(now));
+            }
+        }
+        if let Some((_, latest)) = &mut self.latest_server {
+            *latest = server_term;
+        }
+        server_term
+    }
+
+    /// Whether this client has seen a ledger on the server instance with this id.
+    pub fn has_seen_ledger(&self, process: Option<&str>) -> bool {
+        let latest = self.latest_server.as_ref();
+        self.birth.is_some() && latest.is_some_and(|(known, _)| known.process.as_deref() == process)
     }
 
     /// Whether no server was found yet.

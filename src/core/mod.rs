@@ -60,6 +60,8 @@ mod time;
 pub use backoff::{Backoff, InvalidBackoff};
 pub use contact::Contact;
 pub use drift::{Drift, InvalidDrift};
+#[cfg(feature = "redis")]
+pub(crate) use helper_key::hash_tag;
 pub use helper_key::{helper_key, is_helper_key};
 pub use history::{History, Overlaps, Sighting, Term};
 #[cfg(feature = "redis")]

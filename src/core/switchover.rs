@@ -131,7 +131,7 @@ impl History {
                 self.previous = self.primary.replace(SeenPrimary {
                     server,
                     server_term,
-                    found_at: server_term.age().known,
+                    found_at: server_term.server_age().known,
                     confirmed_at: None,
                     clock: ServerClock::default(),
                     step_down: None,

@@ -11,8 +11,10 @@
 //! quarantine protects it after a restart.
 
 pub(crate) mod key;
+pub(crate) mod ledger;
 pub mod marker;
 pub(crate) mod permits;
+pub(crate) mod slot;
 pub(crate) mod swap;
 #[cfg(test)]
 mod tests;

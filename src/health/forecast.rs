@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::MasterStates;
 use crate::core::{Age, Drift, Grant, Moment, Overlaps, Quarantine, Renewal, Takeover, Terms};
-use crate::master::{ClusterSetup, MasterState, Setup};
+use crate::master::{ClusterSetup, MasterState, Protection, Setup};
 use crate::settings::Wait;
 use crate::settings::timing::{CLUSTER_START, LONGEST_RECONNECT_DELAY, SHORTEST_FAILOVER};
 
@@ -383,15 +383,11 @@ impl MasterStates {
 
     fn forecast_memory_pressure(&self) -> (Survives, String) {
         let mut masters = self.masters().iter();
-        if let Some(master) = self.find_master(|setup| setup.evicts == Some(true)) {
+        let has = |wanted| self.find_master(|setup| setup.protection == wanted);
+        if let Some(master) = self.find_master(|setup| !setup.protection.covers_locks()) {
             (
                 Survives::No,
                 format!("{master} can evict locks: set `maxmemory-policy noeviction`"),
-            )
-        } else if let Some(master) = self.find_master(|setup| setup.evicts.is_none()) {
-            (
-                Survives::Unknown,
-                format!("{master} does not show its `maxmemory-policy`"),
             )
         } else if let Some(master) = masters.find(|master| master.known_setup().is_none()) {
             (
@@ -400,6 +396,14 @@ impl MasterStates {
                     "{} does not work, so its `maxmemory-policy` is unknown",
                     master.address
                 ),
+            )
+        } else if let Some(master) = has(Protection::EvictableLedger) {
+            let detail = format!("if {master} evicts its ledger, that counts as a restart");
+            (Survives::Yes, detail)
+        } else if has(Protection::Ledger).is_some() {
+            (
+                Survives::Yes,
+                "evicted locks are put back from the ledger".into(),
             )
         } else {
             (Survives::Yes, "a full server grants no new locks".into())

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use super::{Forecast, MasterStates, Survives};
-use crate::master::{MasterState, Persistence};
+use crate::master::{MasterState, Persistence, Protection};
 
 /// A server that first meets `appendonly yes` at its start ignores its snapshot, and starts empty.
 const TURN_APPEND_ONLY_ON: &str = "on all masters, run `CONFIG SET appendonly yes`, wait until INFO shows no \
@@ -68,10 +68,16 @@ impl MasterStates {
     }
 
     fn marker_conditions(&self, incident: MarkerIncident, doubtful: usize) -> String {
+        let has_ledger = self
+            .known_setups()
+            .any(|setup| setup.protection == Protection::Ledger);
         let mut conditions = vec![match incident {
             MarkerIncident::Restart => "if the servers keep their files".to_owned(),
             MarkerIncident::Crash => {
                 "those of the last seconds only with `appendfsync always`".to_owned()
+            }
+            MarkerIncident::MemoryPressure if has_ledger => {
+                "evicted markers are found in the ledger".to_owned()
             }
             MarkerIncident::MemoryPressure => "a full server evicts nothing".to_owned(),
         }];
@@ -100,11 +106,10 @@ fn marker_risk(master: &MasterState, incident: MarkerIncident) -> Option<(Surviv
         return unknown("does not work, so its settings are unknown");
     };
     let loss = match (incident, setup.persistence) {
-        (MarkerIncident::MemoryPressure, _) => match setup.evicts {
-            Some(false) => return None,
-            Some(true) => "can evict them: set `maxmemory-policy noeviction`".to_owned(),
-            None => return unknown("does not show its `maxmemory-policy`"),
-        },
+        (MarkerIncident::MemoryPressure, _) => {
+            setup.protection.flaw()?;
+            format!("can evict them: {}", setup.protection.remedy())
+        }
         (_, Persistence::AppendOnly) | (MarkerIncident::Restart, Persistence::Snapshots) => {
             return None;
         }

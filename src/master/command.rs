@@ -35,6 +35,15 @@ pub(crate) struct ServerParams {
     pub(crate) tag: Option<Arc<str>>,
     /// How much longer than its lease the key lives on this server (S22).
     pub(crate) margin: Duration,
+    /// Set if the server can evict keys, so that the command must consult the ledger (S29).
+    pub(crate) ledger: Option<LedgerParams>,
+}
+
+#[derive(Clone)]
+pub(crate) struct LedgerParams {
+    pub(crate) key: Arc<[u8]>,
+    /// If this is set, the server refuses the command unless its ledger has this birth.
+    pub(crate) birth: Option<Arc<str>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +152,8 @@ impl Action {
     pub(crate) fn is_called_by_hash(self) -> bool {
         matches!(
             self,
-            Action::TakeFenced(_)
+            Action::Take(_)
+                | Action::TakeFenced(_)
                 | Action::TakeShared(..)
                 | Action::Release
                 | Action::ReleaseAndWake(_)

@@ -12,6 +12,7 @@ mod eligibility;
 mod fault;
 #[cfg(feature = "testing")]
 mod memory;
+mod protection;
 pub(crate) mod queue;
 pub(crate) mod read;
 mod redis;
@@ -27,7 +28,7 @@ use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use self::read::{ClientList, Content, Page, Query, ReadFuture};
+use self::read::{ClientList, Content, Cursor, Page, Query, ReadFuture};
 use crate::core::{Moment, Takeover, Ttl};
 use crate::format::token::ClientName;
 
@@ -37,11 +38,12 @@ pub(crate) use self::redis::{
     ConnectionTimeouts, CredentialSources, Network, RedisClient, Route, TlsFiles,
 };
 pub use self::redis::{Credentials, CredentialsRequest, InvalidUrl};
-pub(crate) use command::{Action, Command, FencedParams, ServerParams};
+pub(crate) use command::{Action, Command, FencedParams, LedgerParams, ServerParams};
 pub use fault::Fault;
 pub(crate) use fault::{Diagnosis, Mistake};
 #[cfg(feature = "testing")]
 pub use memory::MemoryMaster;
+pub(crate) use protection::Protection;
 pub(crate) use reply::{Inbox, LateReplies, ReplyTo};
 pub use state::MasterState;
 pub(crate) use state::{ClusterSetup, Persistence, Setup};
@@ -154,9 +156,8 @@ pub(crate) trait Master: Send + Sync {
     /// Whether a client with `max_pause` may have let the server vote in its quarantine (S24).
     fn has_voted_early(&self, timeout: Duration) -> ReadFuture<'_, bool>;
 
-    /// One page of the keys under a prefix, starting at cursor 0. Must be polled in a tokio
-    /// runtime.
-    fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> ReadFuture<'a, Page>;
+    /// One page of the keys under a prefix, including evicted ones. Must be polled in a tokio runtime.
+    fn scan<'a>(&'a self, prefix: &'a [u8], cursor: Cursor) -> ReadFuture<'a, Page>;
 
     /// The connections to the server. Must be polled in a tokio runtime.
     fn clients(&self) -> ReadFuture<'_, ClientList> {

@@ -59,8 +59,16 @@ pub(crate) struct Share {
 /// Some of the keys under a prefix.
 pub(crate) struct Page {
     pub(crate) keys: Vec<Arc<[u8]>>,
-    /// The cursor of the next page; 0 after the last.
-    pub(crate) cursor: u64,
+    /// Where the next page begins. `None` after the last.
+    pub(crate) next: Option<Cursor>,
+}
+
+/// A position in a scan, which covers the server's keys and then the copies in its ledger.
+pub(crate) enum Cursor {
+    /// A cursor of `SCAN`. A scan begins at 0.
+    Keys(u64),
+    /// The lower bound of the remaining copies, for `ZRANGE BYLEX`.
+    Ledger(Vec<u8>),
 }
 
 /// The connections to a master's server.

@@ -125,8 +125,7 @@ pub(crate) struct Setup {
     pub(crate) replicas: u64,
     /// `min-replicas-to-write` is set.
     pub(crate) needs_replicas: bool,
-    /// Whether the server can evict keys when it is full. `None` if `INFO` does not show that.
-    pub(crate) evicts: Option<bool>,
+    pub(crate) protection: super::Protection,
     pub(crate) persistence: Persistence,
     /// A script can find out whether a command is allowed, without an entry in the `ACL LOG`.
     pub(crate) can_check_acl: bool,

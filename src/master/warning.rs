@@ -40,7 +40,7 @@ impl fmt::Display for Warning {
 pub enum Topic {
     /// The server may grant a lock twice, or its `SET NX` ignores other types.
     Atomicity,
-    /// The server can evict locks.
+    /// The server can evict locks or markers, in spite of the ledger.
     Eviction,
     /// The server stores an expired key with a command that it can't load.
     Expiry,
@@ -56,8 +56,6 @@ pub enum Topic {
     MaxPause,
     /// The server's ACL has refused a command.
     Permissions,
-    /// The server's `maxmemory-policy` would evict locks if it had a memory limit.
-    Policy,
     /// The client could not renew its login.
     Renewal,
     /// The master's set of sentinels is incomplete.
@@ -71,7 +69,7 @@ impl Topic {
     pub fn risk(self) -> Option<Risk> {
         Some(match self {
             Self::Atomicity => Risk::Atomicity,
-            Self::Eviction | Self::Policy => Risk::Eviction,
+            Self::Eviction => Risk::Eviction,
             Self::Expiry => Risk::Expiry,
             Self::Failover => Risk::Failover,
             Self::Identity => Risk::Identity,

@@ -19,7 +19,9 @@ pub enum Risk {
     /// The period of [`once_every`](crate::Request::once_every) looks like some months or a year,
     /// but does not follow the calendar. Such a request is refused.
     Calendar,
-    /// A master can evict locks and markers.
+    /// A master can evict markers, because its `maxmemory-policy` is `allkeys-*`, so
+    /// [`once`](crate::Request::once) is refused there. A master that can evict locks unnoticed, as
+    /// one without scripts can, is refused altogether once it has evicted a key.
     Eviction,
     /// A master has renamed `DEL`, and may be unable to restart once a lock has expired.
     Expiry,

@@ -9,7 +9,7 @@ use super::reader::{OnProgress, admin_query};
 use crate::core::is_helper_key;
 use crate::format::marker;
 use crate::format::value::{Value, ValueState};
-use crate::master::read::{Content, KEYS_PER_SCAN};
+use crate::master::read::{Content, Cursor, KEYS_PER_SCAN};
 use crate::master::{Fault, Master};
 
 /// Which names a listing covers.
@@ -70,7 +70,7 @@ impl Scan<'_> {
     pub(super) async fn run(&self, master: &dyn Master) -> Result<FoundKeys, Fault> {
         let prefix = [self.key_prefix, self.search.name_prefix].concat();
         let mut found = FoundKeys::default();
-        let mut cursor = 0;
+        let mut cursor = Cursor::Keys(0);
         loop {
             let page = master.scan(&prefix, cursor).await?;
             let unclassified = self.classify_by_name(page.keys, &mut found);
@@ -84,10 +84,10 @@ impl Scan<'_> {
                     None => {}
                 }
             }
-            cursor = page.cursor;
-            if cursor == 0 {
+            let Some(next) = page.next else {
                 return Ok(found);
-            }
+            };
+            cursor = next;
             let pages_scanned = self.pages_scanned.fetch_add(1, Ordering::Relaxed) + 1;
             let keys = pages_scanned * KEYS_PER_SCAN;
             (self.on_progress)(Progress::Scanning { keys });

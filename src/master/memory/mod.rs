@@ -44,7 +44,7 @@ use crate::settings::timing::FOR_EVER;
 ///   data, at its next [retry](crate::Retry). [`list`](crate::Redlock::list) shows no waiters. A
 ///   new request can overtake a waiter of another `Redlock` that has been woken and has not run
 ///   yet.
-/// - There are no replicas, failovers, ACLs or evictions.
+/// - There are no replicas, failovers or ACLs, and keys are evicted only by [`evict`](Self::evict).
 ///
 /// Clones refer to the same master, so a test can control the masters that it gave to the builder.
 /// To pause time, as here, tokio needs its feature `test-util`.
@@ -99,13 +99,17 @@ impl MemoryMaster {
         memory.killed = true;
         memory.kills += 1;
         memory.keys = memory.saved.clone();
+        memory.evicted.clear();
     }
 
     /// Saves the current keys, as `SAVE` does. After each [`kill`](Self::kill), the master comes
     /// back with the saved keys, however old the snapshot is by then.
     pub fn save(&self) {
         let mut memory = self.memory();
-        memory.saved = memory.keys.clone();
+        let all = memory.evicted.iter().chain(&memory.keys);
+        memory.saved = all
+            .map(|(key, stored)| (key.clone(), stored.clone()))
+            .collect();
     }
 
     /// Cuts the master off the network. Connections break, but the master keeps its keys.
@@ -142,11 +146,27 @@ impl MemoryMaster {
         self.retry_releases();
     }
 
-    /// Deletes all keys, as `FLUSHALL` does.
+    /// Deletes all keys, as an operator could with `DEL`. Unlike after [`flush`](Self::flush), no
+    /// quarantine follows, so holders lose their locks.
     pub fn wipe(&self) {
         let mut memory = self.memory();
         memory.keys.clear();
+        memory.evicted.clear();
         memory.clients.notify_all_changed();
+    }
+
+    /// Loses all keys, as in `FLUSHALL`, or when an `allkeys-*` policy evicts everything. That counts
+    /// as a restart: the master has a [quarantine](crate::Builder::restart_quarantine), in which
+    /// holders put their keys back. Markers are lost.
+    pub fn flush(&self) {
+        self.memory().restarted_at = Some(Instant::now());
+        self.wipe();
+    }
+
+    /// Evicts all keys that have a TTL, as a full server with a `volatile-*` policy can. As on a real
+    /// server, the library's next command for a lock or a marker puts its key back, so none is lost.
+    pub fn evict(&self) {
+        self.memory().evict();
     }
 
     /// Delays each command and each answer by `each_way`.
@@ -230,6 +250,7 @@ impl MemoryMaster {
     pub fn delete(&self, key: impl AsRef<[u8]>) {
         let mut memory = self.memory();
         memory.keys.remove(key.as_ref());
+        memory.evicted.remove(key.as_ref());
         memory.clients.notify_changed(key.as_ref());
     }
 
@@ -324,7 +345,8 @@ impl MemoryMaster {
             sleep(Duration::from_millis(1)).await;
         }
         let now = Instant::now();
-        let memory = self.memory();
+        let mut memory = self.memory();
+        keys.iter().for_each(|key| memory.put_back(key));
         keys.iter().map(|key| memory.content(key, now)).collect()
     }
 
@@ -332,7 +354,7 @@ impl MemoryMaster {
         self.memory().delay * 2
     }
 
-    /// The time since the server restarted after a kill. `None` if the server has never restarted.
+    /// The time since the server was flushed, or restarted after a kill. `None` if it never was.
     pub(super) fn uptime(&self) -> Option<Duration> {
         self.memory()
             .restarted_at

@@ -24,6 +24,8 @@ pub(super) struct MemoryServer {
     highest_count: u64,
     pub(super) kills: usize,
     pub(super) keys: HashMap<Vec<u8>, StoredKey>,
+    /// The evicted keys that the ledger of a real server would have.
+    pub(super) evicted: HashMap<Vec<u8>, StoredKey>,
     /// The last snapshot, which the server restores after a kill.
     pub(super) saved: HashMap<Vec<u8>, StoredKey>,
     /// Commands that were sent and are not executed yet, in order.
@@ -35,7 +37,7 @@ pub(super) struct MemoryServer {
     pub(super) reachability: Reachability,
     /// When the server last resumed. Commands that arrived during a stall run at this time.
     pub(super) resumed_at: Instant,
-    /// When the server last restarted after a kill.
+    /// When the server was last flushed, or restarted after a kill.
     pub(super) restarted_at: Option<Instant>,
     /// The lowest `max_pause` of any client.
     pub(super) lowest_max_pause: Duration,
@@ -117,6 +119,7 @@ impl MemoryServer {
             highest_count: 0,
             kills: 0,
             keys: HashMap::new(),
+            evicted: HashMap::new(),
             saved: HashMap::new(),
             inbox: VecDeque::new(),
             lost_replies: Vec::new(),
@@ -157,6 +160,25 @@ impl MemoryServer {
         }
     }
 
+    /// Removes all keys that have a TTL, and remembers those that the library has written (S29).
+    pub(super) fn evict(&mut self) {
+        let evicted = Vec::from_iter(self.keys.extract_if(|_, stored| stored.expires.is_some()));
+        for (key, stored) in evicted {
+            self.clients.notify_changed(&key);
+            if !stored.text().is_some_and(value::Value::is_foreign) {
+                self.evicted.insert(key, stored);
+            }
+        }
+    }
+
+    pub(super) fn put_back(&mut self, key: &[u8]) {
+        if !self.evicted.is_empty()
+            && let Some((key, stored)) = self.evicted.remove_entry(key)
+        {
+            self.keys.entry(key).or_insert(stored);
+        }
+    }
+
     pub(super) fn rejection(&self) -> Option<Fault> {
         self.rejects.then(|| Fault::Rejected {
             cause: "ERR it rejects everything".into(),
@@ -167,6 +189,7 @@ impl MemoryServer {
         if let Some(fault) = self.rejection() {
             return Err(fault);
         }
+        self.put_back(&command.key);
         if let Action::Join(join, _) = command.action {
             let is_free = self.unexpired(&command.key, now).is_none();
             let advice = self.clients.join(client, &command.key, join, is_free, now);
@@ -186,6 +209,10 @@ impl MemoryServer {
     pub(super) fn execute(&mut self, command: &Command, now: Instant) -> Reply {
         self.executed += usize::from(is_visible_to_tests(command));
         self.leave_queue(command);
+        self.put_back(&command.key);
+        if command.action.uses_counter() {
+            self.put_back(&command.counter());
+        }
         let answer = self.apply(command, now)?;
         if command.action.is_release()
             && answer == Answer::Yes

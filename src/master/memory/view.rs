@@ -14,7 +14,7 @@ use super::clients::Client;
 use super::server::Reachability;
 use crate::core::{Age, Moment, Takeover, Term, Ttl, fnv1a};
 use crate::master::queue::QueueServer;
-use crate::master::read::{Content, Page, Query, ReadFuture};
+use crate::master::read::{Content, Cursor, Page, Query, ReadFuture};
 use crate::master::{
     Command, ConnectionOwner, Eligibility, Fault, Listener, Master, MasterState, Need, Persistence,
     ReplyTo, Setup, UnconfirmedRelease,
@@ -213,7 +213,6 @@ impl Master for MemoryMasterView {
             if state.fault.is_none() {
                 state.fault = self.quarantine_fault(ttl);
                 state.setup = Some(Setup {
-                    evicts: Some(false),
                     persistence: Persistence::NoLastSnapshot,
                     ..Setup::default()
                 });
@@ -243,7 +242,7 @@ impl Master for MemoryMasterView {
         std::future::ready(Ok(self.master.uptime() >= Some(pause))).boxed()
     }
 
-    fn scan<'a>(&'a self, prefix: &'a [u8], _: u64) -> ReadFuture<'a, Page> {
+    fn scan<'a>(&'a self, prefix: &'a [u8], _: Cursor) -> ReadFuture<'a, Page> {
         Box::pin(async move {
             let round_trip = Query {
                 keys: &[],
@@ -252,14 +251,12 @@ impl Master for MemoryMasterView {
                 timeout: SINGLE_TRY_TIMEOUT,
             };
             self.read(round_trip).await?;
-            let keys = self
-                .master
-                .keys()
-                .into_iter()
-                .filter(|key| key.starts_with(prefix));
+            let mut keys = self.master.keys();
+            keys.extend(self.master.memory().evicted.keys().cloned());
+            let keys = keys.into_iter().filter(|key| key.starts_with(prefix));
             Ok(Page {
                 keys: keys.map(Into::into).collect(),
-                cursor: 0,
+                next: None,
             })
         })
     }

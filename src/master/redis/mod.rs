@@ -40,7 +40,7 @@ pub(super) use self::wire::server_error::ServerError;
 use super::{Command, Fault, Master, MasterState, Need, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
 use crate::master::queue::QueueServer;
-use crate::master::read::{ClientList, Content, Page, Query, ReadFuture};
+use crate::master::read::{ClientList, Content, Cursor, Page, Query, ReadFuture};
 
 pub(crate) struct RedisMaster {
     link: Arc<Link>,
@@ -175,7 +175,7 @@ impl Master for RedisMaster {
         Box::pin(query::read::has_voted_early(&self.link, timeout))
     }
 
-    fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> ReadFuture<'a, Page> {
+    fn scan<'a>(&'a self, prefix: &'a [u8], cursor: Cursor) -> ReadFuture<'a, Page> {
         Box::pin(query::read::scan(&self.link, prefix, cursor))
     }
 

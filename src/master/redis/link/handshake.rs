@@ -3,10 +3,11 @@
 //! 1. The TCP handshake.
 //! 2. `HELLO`, with the login.
 //! 3. `INFO` and probes, which show what the server is and what it can do.
-//! 4. What depends on those replies: the server's stamp, its compare-and-delete command, and
-//!    killing the lost connection (S7).
+//! 4. What depends on those replies: the server's stamp and ledger, its compare-and-delete
+//!    command, and killing the lost connection (S7).
 //!
-//! TLS, discovery, a refused `SCRIPT LOAD`, renamed commands and some stamps add round trips.
+//! TLS, discovery, a refused `SCRIPT LOAD`, renamed commands, some stamps and a new ledger add round
+//! trips.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -19,7 +20,7 @@ use crate::master::redis::link::Link;
 use crate::master::redis::route::{Dial, Dialled, Discovery, Endpoint, Priority};
 use crate::master::redis::session::capabilities::Capabilities;
 use crate::master::redis::session::{Cause, ConnectionWarnings, Session, ping};
-use crate::master::redis::voter::{Info, ServerStatus};
+use crate::master::redis::voter::{Info, LedgerTools, ServerStatus};
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::faults;
 use crate::master::redis::wire::native_compare::{DELEX, DELIFEQ, NativeCompare};
@@ -155,10 +156,14 @@ async fn start_session(
     let run_id = info.run_id.clone();
     let lost = link.last_connection();
     let address = dial.endpoint.name_in_redirects();
+    let tools = LedgerTools {
+        runs_scripts: found.capabilities.runs_scripts(),
+        reports_flushes: found.capabilities.tracks_keys,
+    };
     let admission = async {
         tokio::try_join!(
             ping(&connection),
-            admit(link, &connection, info, asked, &address),
+            admit(link, &connection, info, asked, &address, tools),
             kill_connection(&connection, run_id.as_ref(), lost.as_ref()),
             native_compare(&connection, prefix, &found),
         )
@@ -189,8 +194,9 @@ async fn start_session(
         endpoint: dial.endpoint.clone(),
         capabilities: found.capabilities,
         batch_policy: Default::default(),
-        is_sharded: AtomicBool::new(found.first_write.is_sharded),
+        is_sharded: AtomicBool::new(found.first_write.is_sharded || status.ledger.is_sharded),
         has_lost_scripts: AtomicBool::new(false),
+        harmless_flushes: Default::default(),
         denied_queues: Default::default(),
         warnings: Mutex::new(ConnectionWarnings {
             write_refusal: found.first_write.refusal,
@@ -224,11 +230,14 @@ async fn admit(
     mut info: Info,
     mut asked: Moment,
     address: &str,
+    tools: LedgerTools,
 ) -> RedisResult<ServerStatus> {
     let clock = link.master_info.eligibility.clock;
     let max_age = 2 * link.timeouts.connect.max(CONNECT_TIMEOUT);
     loop {
-        let admitting = link.master_info.admit(connection, info, asked, address);
+        let admitting = link
+            .master_info
+            .admit(connection, info, asked, address, tools);
         if let Some(left) = max_age.checked_sub(clock.now().since(asked))
             && let Ok(status) = timeout(left, admitting).await
         {

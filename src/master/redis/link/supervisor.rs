@@ -249,7 +249,11 @@ async fn forward_pushes(link: &Link, session: &Session, pushes: &mut Pushes) {
                 Some(keys) => {
                     keys.for_each(|key| link.owner.listener.on_changed(session.without_tag(key)))
                 }
-                None => link.owner.listener.on_all_changed(),
+                None => {
+                    // An error has ended the session, and the next one wakes the holders.
+                    let _ = session.confirm_data().await;
+                    link.owner.listener.on_all_changed()
+                }
             },
             PushKind::Message => {
                 let (kind, key) = parse_message(&push);

@@ -8,8 +8,8 @@ use ::redis::{Cmd, FromRedisValue, RedisResult, Value, cmd, from_redis_value};
 use futures::future::try_join_all;
 use tokio::time::timeout;
 
-use crate::format::{key, value};
-use crate::master::read::{Content, KEYS_PER_SCAN, Page, Query, Share};
+use crate::format::{key, ledger, value};
+use crate::master::read::{Content, Cursor, KEYS_PER_SCAN, Page, Query, Share};
 use crate::master::redis::link::Link;
 use crate::master::redis::session::{Cause, Session};
 use crate::master::redis::wire::permissions;
@@ -105,12 +105,22 @@ async fn call_read_script(
         1
     };
     let command = |sends_source: bool| -> Cmd {
+        let ledger = session.ledger_key(&query.keys[0]);
+        let script = if ledger.is_some() {
+            READ.with_ledger()
+        } else {
+            &READ
+        };
         let mut call = Cmd::new();
-        call.arg(READ.call(sends_source)).arg(query.keys.len());
+        call.arg(script.call(sends_source));
+        call.arg(query.keys.len() + usize::from(ledger.is_some()));
         for key in query.keys {
             call.arg(with_tag(session, key));
         }
-        call.arg(rank).arg(rank + members - 1).take()
+        // A read is no vote, so it accepts a ledger with any birth.
+        let birth = ledger.is_some().then_some("");
+        call.arg((ledger.as_deref(), rank, rank + members - 1, birth))
+            .take()
     };
     let reply = async {
         if session.capabilities.has_loaded_scripts {
@@ -159,11 +169,14 @@ fn parse_row((kind, left, words): KeyRow, now: u64) -> Content {
     }
 }
 
-pub(crate) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
-    with_retry(link, || scan_once(link, prefix, cursor)).await
+pub(crate) async fn scan(link: &Link, prefix: &[u8], cursor: Cursor) -> Result<Page, Fault> {
+    match cursor {
+        Cursor::Keys(cursor) => with_retry(link, || scan_keys(link, prefix, cursor)).await,
+        Cursor::Ledger(from) => with_retry(link, || scan_ledger(link, prefix, &from)).await,
+    }
 }
 
-async fn scan_once(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
+async fn scan_keys(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
     let session = usable_session(link, SINGLE_TRY_TIMEOUT).await?;
     let mut scan = cmd("SCAN");
     scan.arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN);
@@ -175,7 +188,32 @@ async fn scan_once(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Faul
         .iter()
         .map(|key| session.without_tag(key).into())
         .collect();
-    Ok(Page { keys, cursor })
+    // A sharded server has too many ledgers to search.
+    let has_one_ledger = session.status.ledger.has_copies && !session.status.ledger.is_sharded;
+    let next = match cursor {
+        0 => has_one_ledger.then(|| Cursor::Ledger(ledger::COPIES.0.into())),
+        cursor => Some(Cursor::Keys(cursor)),
+    };
+    Ok(Page { keys, next })
+}
+
+/// Finds the keys that have a copy in the ledger, because `SCAN` misses those that were evicted.
+async fn scan_ledger(link: &Link, prefix: &[u8], from: &[u8]) -> Result<Page, Fault> {
+    let session = usable_session(link, SINGLE_TRY_TIMEOUT).await?;
+    let mut range = cmd("ZRANGE");
+    range.arg((&*session.status.ledger.key, from, ledger::COPIES.1));
+    range.arg(("BYLEX", "LIMIT", 0, KEYS_PER_SCAN));
+    let copies: Vec<Vec<u8>> =
+        receive(&session, SINGLE_TRY_TIMEOUT, session.connection.ask(range)).await?;
+    let keys = copies
+        .iter()
+        .filter_map(|copy| Some(session.without_tag(ledger::copied_key(copy)?)))
+        .filter(|key| key.starts_with(prefix));
+    let last = copies.get(KEYS_PER_SCAN - 1);
+    Ok(Page {
+        keys: keys.map(Into::into).collect(),
+        next: last.map(|last| Cursor::Ledger([b"(", &**last].concat())),
+    })
 }
 
 pub(crate) async fn has_voted_early(link: &Link, limit: Duration) -> Result<bool, Fault> {

@@ -41,9 +41,14 @@ pub(crate) async fn read(
             .filter(|group| group.needs_all_sentinels())
             .map(|_| NO_SPARE_SENTINEL),
         cluster,
+        protection: session
+            .status
+            .ledger
+            .protection(&link.master_info.eligibility),
         ..info.setup()
     };
     let mut warnings = info.warnings();
+    warnings.extend(info.eviction_warning(setup.protection));
     let expiry = expiry_warning(&session.connection, &info).await?;
     warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
     let sentinels = group.and_then(|group| group.warning());

@@ -6,9 +6,8 @@ use std::ops::RangeInclusive;
 use ::redis::{Value, from_redis_value_ref};
 
 use super::endpoint::Address;
+use crate::format::slot::{self, SLOTS};
 use crate::master::{Diagnosis, Fault, Mistake};
-
-const SLOTS: usize = 16_384;
 
 /// What `CLUSTER SLOTS` shows as the host of a node that should announce a host name but has none.
 const UNKNOWN_HOST: &str = "?";
@@ -99,18 +98,8 @@ pub(super) fn slots(voters: usize) -> impl Iterator<Item = usize> {
 /// The hash tag that puts a voter's keys into this slot. All clients compute the same tag.
 pub(super) fn tag(slot: usize) -> String {
     let mut numbers = (0..).map(|number: usize| number.to_string());
-    let number = numbers.find(|number| usize::from(crc16(number.as_bytes())) % SLOTS == slot);
+    let number = numbers.find(|number| slot::of_key(number.as_bytes()) == slot);
     format!("{{{}}}", number.expect("each slot has its numbers"))
-}
-
-/// The checksum by which a cluster finds the slot of a key (CRC-16/XMODEM).
-fn crc16(text: &[u8]) -> u16 {
-    text.iter().fold(0, |sum, byte| {
-        (0..8).fold(sum ^ u16::from(*byte) << 8, |sum, _| match sum >> 15 {
-            0 => sum << 1,
-            _ => sum << 1 ^ 0x1021,
-        })
-    })
 }
 
 #[cfg(test)]
@@ -120,14 +109,11 @@ mod tests {
     /// All versions must use the same slots and hash tags, so these values must never change.
     #[test]
     fn the_keys_of_each_voter_have_a_slot_of_their_own() {
-        assert_eq!(crc16(b"123456789"), 0x31c3);
         assert_eq!(slots(1).collect::<Vec<_>>(), [8_192]);
         assert_eq!(slots(3).collect::<Vec<_>>(), [2_730, 8_192, 13_653]);
         for voters in [1, 2, 3, 5, 64] {
             for slot in slots(voters) {
-                let tag = tag(slot);
-                let number = tag.trim_matches(['{', '}']);
-                assert_eq!(usize::from(crc16(number.as_bytes())) % SLOTS, slot);
+                assert_eq!(slot::of_key(tag(slot).as_bytes()), slot);
             }
         }
     }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ::redis::{
@@ -28,6 +29,7 @@ use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::faults;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
+use crate::master::redis::wire::push;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::{Diagnosis, Fault};
 use crate::runtime::log::log;
@@ -323,8 +325,15 @@ impl Dialer {
             .set_connection_timeout(None)
             .set_response_timeout(None)
             .set_pipeline_buffer_size(SEND_QUEUE_CAPACITY);
+        let flushes = Arc::<AtomicU64>::default();
         if protocol == ProtocolVersion::RESP3 {
-            config = config.set_push_sender(sender);
+            let flushes = flushes.clone();
+            config = config.set_push_sender(move |push: PushInfo| {
+                if push::is_flush(&push) {
+                    flushes.fetch_add(1, Ordering::SeqCst);
+                }
+                sender.send(push)
+            });
         }
         // `CLIENT SETINFO` would need one more permission, and servers before 7.2 don't know it.
         let settings = info.redis_settings().clone().set_skip_set_lib_name();
@@ -335,18 +344,21 @@ impl Dialer {
         #[cfg(feature = "testing")]
         if let Some(connector) = &dial.endpoint.connector {
             let opening = Connection::simulate(&**connector, info, config);
-            return Ok((watch_tcp(dial.is_accepted.clone(), opening).await?, pushes));
+            let mut connection = watch_tcp(dial.is_accepted.clone(), opening).await?;
+            connection.flushes = flushes;
+            return Ok((connection, pushes));
         }
         // The look-up ends before the TLS thread starts, so a dial needs one thread at a time.
         let resolved = self.resolver.resolve(info.addr(), ip).await?;
         let opening = Connection::open(info, config.set_dns_resolver(resolved));
         let opening = watch_tcp(dial.is_accepted.clone(), opening);
-        let connection = if dial.endpoint.uses_tls() {
+        let mut connection = if dial.endpoint.uses_tls() {
             let opening = self.crypto.clone().dial(opening);
             self.run_on_thread(&dial.endpoint, opening).await??
         } else {
             opening.await?
         };
+        connection.flushes = flushes;
         Ok((connection, pushes))
     }
 

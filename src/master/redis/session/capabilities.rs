@@ -42,7 +42,7 @@ impl Capabilities {
             connection.ask_optional(tracking),
             connection.ask_optional(protocol::track_next_read()),
             subscribe(connection, client),
-            connection.load_scripts(),
+            connection.load_scripts(false),
         )?;
         let has_loaded_scripts = loads_scripts && connection.substitutes.is_empty();
         let refusal = if has_loaded_scripts {

@@ -52,7 +52,8 @@ impl EncodingOptions {
             return Cow::Owned(protocol::set_if_free(command, ttl));
         }
         // Prefer the native release: on Valkey 9 it takes 0.6 µs, and the script takes 4.2 µs.
-        let is_wanted = !self.capabilities.runs_scripts() || command.action == Action::Release;
+        let is_plain_release = command.action == Action::Release && command.server.ledger.is_none();
+        let is_wanted = !self.capabilities.runs_scripts() || is_plain_release;
         let native_compare = self.capabilities.native_compare.filter(|_| is_wanted);
         match native_compare.and_then(|native_compare| native_compare.without_script(command)) {
             Some(own) => Cow::Owned(own),

@@ -30,7 +30,8 @@ impl Session {
         &self,
         commands: Vec<QueuedCommand>,
     ) -> impl Future<Output = Vec<QueuedCommand>> {
-        let batches = if self.capabilities.runs_scripts() && !self.is_sharded() {
+        let can_batch = self.capabilities.runs_scripts() && !self.is_sharded();
+        let batches = if can_batch && !self.status.ledger.has_copies {
             self.batch_policy.allowed()
         } else {
             BatchKinds::NONE
@@ -44,7 +45,8 @@ impl Session {
         let has_lost_scripts = self.has_lost_scripts.swap(false, Ordering::Relaxed);
         let sending = self.send(refused, BatchKinds::NONE, has_lost_scripts);
         if has_lost_scripts {
-            tokio::join!(self.connection.load_scripts(), sending).1
+            let loading = self.connection.load_scripts(self.status.ledger.has_copies);
+            tokio::join!(loading, sending).1
         } else {
             sending.await
         }
@@ -82,6 +84,7 @@ impl Session {
             let cmd = options.cmd(&only.command);
             let answer = connection.send(&cmd).await;
             drop(cmd);
+            let answer = self.confirm_data().await.and(answer);
             let is_delivered = self.deliver(only, answer, (asked, clock.now()), options);
             if is_delivered {
                 commands.clear();
@@ -90,6 +93,7 @@ impl Session {
         }
         let encoded = options.encode_pipeline(&commands, &self.master_info.eligibility.key_prefix);
         let answers = connection.send_all(&encoded.pipeline).await;
+        let answers = self.confirm_data().await.and(answers);
         let times = (asked, clock.now());
         let refused = self.deliver_all(&mut commands, encoded.calls(), answers, times, options);
         // Return the same vector, so that the link can reuse its allocation for the next queue.

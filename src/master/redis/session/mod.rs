@@ -8,9 +8,10 @@ mod cause;
 mod denied_queues;
 pub(super) mod encoding;
 pub(super) mod exchange;
+mod ledger;
 pub(super) mod write_probe;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -53,6 +54,8 @@ pub(crate) struct Session {
     pub(crate) is_sharded: AtomicBool,
     /// The server has replied `NOSCRIPT`, so the scripts must be loaded again.
     pub(crate) has_lost_scripts: AtomicBool,
+    /// How many of the connection's reported flushes are known to have spared this database.
+    pub(crate) harmless_flushes: AtomicU64,
     pub(crate) denied_queues: DeniedQueues,
     pub(crate) warnings: Mutex<ConnectionWarnings>,
     /// The hash tag that prefixes all keys, if the master is a cluster slot.
@@ -289,8 +292,8 @@ impl Session {
     }
 
     /// Adapts the command to this server. Adds the generation for fencing counters, the cluster's
-    /// hash tag, and the margin by which the key outlives the lease (S22). Leaves out the lock's
-    /// queue if the server can't use that queue.
+    /// hash tag, the ledger, and the margin by which the key outlives the lease (S22). Leaves out the
+    /// lock's queue if the server can't use that queue.
     pub(crate) fn adapt_to_server(&self, command: &mut Arc<Command>) {
         let is_denied = || self.denied_queues.is_denied(&command.key);
         let lacks_queue = match command.action {
@@ -314,14 +317,19 @@ impl Session {
             } else {
                 Duration::ZERO
             },
+            ledger: self.ledger_params(command),
         };
-        if server.generation.is_some() || server.tag.is_some() || !server.margin.is_zero() {
+        if server.generation.is_some()
+            || server.tag.is_some()
+            || !server.margin.is_zero()
+            || server.ledger.is_some()
+        {
             *command = command.for_server(server);
         }
     }
 
-    /// The command to send instead if the server refused a script. A plain `SET NX` is never sent
-    /// twice, whatever the error. Releasing or extending twice is harmless (S7).
+    /// The command to send instead if the server refused a script. An acquisition is sent again only
+    /// after `NOSCRIPT`. Releasing or extending twice is harmless (S7).
     pub(crate) fn fallback(
         &self,
         command: &Arc<Command>,

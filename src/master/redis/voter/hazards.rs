@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::ledger::{Eviction, Ledger};
 use super::{Info, MasterInfo, ServerStatus};
 use crate::master::{Action, Fault};
 use crate::settings::risk::Risk;
@@ -15,18 +16,25 @@ pub(crate) const CLUSTER_NODE_WARNING: &str = "it is one node of a cluster, and 
 const MAY_VOTE_TWICE: &str = "it can't be identified, so it may be the same server as another master, and would have two \
     votes: allow +info, undo a renaming of INFO, or use a server with a run_id";
 
+const EVICTS_MARKERS: &str = "it can evict any key, so it may forget that a job has run: set its maxmemory-policy to \
+    volatile-lru or noeviction";
+
 impl MasterInfo {
     /// Why this server is refused, if it is.
-    pub(super) fn hazard(&self, info: &Info) -> Option<Fault> {
+    pub(super) fn hazard(&self, info: &Info, ledger: &Ledger) -> Option<Fault> {
         // Each slot of a cluster has its own key, so one server may vote for several (S14).
         let is_slot = self.route.slot().is_some();
         let is_lone_node = info.is_cluster_node && !is_slot;
         let may_vote_twice =
             info.instance_id().is_none() && self.eligibility.has_several_masters && !is_slot;
+        let protection = ledger.protection(&self.eligibility);
+        let loses_locks = info.has_evicted && !protection.covers_locks();
+        let eviction = info.eviction_warning(protection).filter(|_| loses_locks);
         let hazards = [
             info.atomicity_warning().map(|text| (Risk::Atomicity, text)),
             is_lone_node.then(|| (Risk::KeyPrefix, CLUSTER_NODE_WARNING.into())),
             may_vote_twice.then(|| (Risk::Identity, MAY_VOTE_TWICE.into())),
+            eviction.map(|(_, text)| (Risk::Eviction, text)),
         ];
         let accepted = &self.eligibility.accepted_risks;
         let mut hazards = hazards.into_iter().flatten();
@@ -37,6 +45,13 @@ impl MasterInfo {
     /// The server's hazard, if it rules this action out. A lock that was granted before the hazard
     /// appeared may depend on this master, so its key may still be put back.
     pub(crate) fn hazard_refusal(&self, status: &ServerStatus, action: Action) -> Option<Fault> {
+        if action == Action::ReadMarker
+            && status.ledger.eviction == Eviction::AllKeys
+            && !self.eligibility.accepted_risks.contains(&Risk::Eviction)
+        {
+            let (risk, cause) = (Risk::Eviction, EVICTS_MARKERS.into());
+            return Some(Fault::Unsafe { risk, cause });
+        }
         let hazard = status.hazard.as_ref()?;
         let is_refused = match action {
             Action::Restore(_) => !self.has_met_safe_server.load(Relaxed),

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use ::redis::{RedisResult, cmd, from_redis_value};
 
+use super::ledger::Eviction;
 use crate::core::{Age, Identity, Moment, Replication};
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::sanitize::sanitize;
-use crate::master::{Persistence, Setup, Topic};
+use crate::master::{Persistence, Protection, Setup, Topic};
 use crate::settings::timing::LONGEST_SERVER_STARTUP;
 
 const UNIDENTIFIED_WARNING: &str = "it can't be identified, so a lock can get two holders if its address moves and the old server \
@@ -80,11 +81,12 @@ pub(crate) struct Info {
     /// Scripts can call `redis.acl_check_cmd`. Detected by the field `rdb_saves`, since both came
     /// with Redis 7.
     pub(super) can_check_acl: bool,
-    /// The `maxmemory_policy`, if it can evict keys.
-    pub(super) eviction_policy: Option<String>,
-    pub(super) never_evicts: bool,
-    /// `maxmemory` is 0, so the eviction policy has no effect.
-    pub(super) has_no_memory_limit: bool,
+    pub(super) eviction: Eviction,
+    /// The `maxmemory_policy`, for messages.
+    pub(super) policy: Option<String>,
+    pub(super) has_evicted: bool,
+    /// The server has flushed or swapped a database. Only [`Self::ask_statistics`] finds that out.
+    pub(super) has_flushed: bool,
     /// The connections of all clients, also those of other applications.
     pub(super) connections: u64,
     pub(super) replicas: u64,
@@ -118,9 +120,18 @@ impl ReplicaLine {
 
 impl Info {
     pub(crate) async fn ask(connection: &Connection) -> RedisResult<Self> {
-        let info = connection.ask_optional(cmd("INFO")).await?;
-        let info = info.and_then(|info| from_redis_value::<String>(info).ok());
-        Ok(Self::parse(&info.unwrap_or_default()))
+        Ok(Self::parse(&ask_section(connection, None).await?))
+    }
+
+    /// Asks only for the statistics of commands and evictions. Before Redis 7, `INFO` takes one
+    /// section.
+    pub(super) async fn ask_statistics(connection: &Connection) -> RedisResult<Self> {
+        let (commands, others) = tokio::try_join!(
+            biased;
+            ask_section(connection, Some("commandstats")),
+            ask_section(connection, Some("stats")),
+        )?;
+        Ok(Self::parse(&format!("{commands}\n{others}")))
     }
 
     /// An id of the server's data, which changes at every restart and promotion (S16).
@@ -156,20 +167,21 @@ impl Info {
             self.atomicity_warning()
                 .map(|text| (Topic::Atomicity, text)),
         );
-        if self.eviction_policy.as_deref() == Some(CACHE_MODE) {
-            let warning = "its cache mode can evict locks: start it without --cache_mode";
-            warnings.push((Topic::Eviction, warning.into()));
-        } else if let Some(policy) = &self.eviction_policy {
-            let topic = if self.has_no_memory_limit {
-                Topic::Policy
-            } else {
-                Topic::Eviction
-            };
-            let warning =
-                format!("its maxmemory-policy {policy} can evict locks: set it to noeviction");
-            warnings.push((topic, warning.into()));
-        }
         warnings
+    }
+
+    /// The warning for a server on which the ledger does not protect everything.
+    pub(crate) fn eviction_warning(&self, protection: Protection) -> Option<(Topic, Arc<str>)> {
+        let (cause, remedy) = match self.policy.as_deref() {
+            Some(CACHE_MODE) => ("its cache mode".into(), "start it without --cache_mode"),
+            Some(policy) => (
+                format!("its maxmemory-policy {policy}"),
+                protection.remedy(),
+            ),
+            None => ("its hidden maxmemory-policy".into(), protection.remedy()),
+        };
+        let text = format!("{cause} {}: {remedy}", protection.flaw()?);
+        Some((Topic::Eviction, text.into()))
     }
 
     /// Why the server may grant a lock twice, or let a lock destroy other data.
@@ -185,7 +197,6 @@ impl Info {
 
     /// The part of a set-up that `INFO` shows.
     pub(crate) fn setup(&self) -> Setup {
-        let evicts = self.eviction_policy.is_some();
         Setup {
             hides_promotions: self.hides_promotions,
             hides_replicas: self.hides_promotions && !self.has_replicas,
@@ -193,7 +204,6 @@ impl Info {
             has_coordinated_failover: self.has_coordinated_failover,
             replicas: self.replicas,
             needs_replicas: self.needs_replicas,
-            evicts: (evicts || self.never_evicts).then_some(evicts),
             persistence: self.persistence,
             can_check_acl: self.can_check_acl,
             ..Setup::default()
@@ -318,8 +328,20 @@ impl Info {
                 _ => Persistence::Unknown,
             },
             can_check_acl: fields.contains_key("rdb_saves"),
-            never_evicts: policy == Some(&"noeviction"),
-            has_no_memory_limit: number("maxmemory") == Some(0),
+            eviction: match policy {
+                _ if number("maxmemory") == Some(0) => Eviction::Never,
+                Some(&"noeviction") => Eviction::Never,
+                Some(policy) if policy.starts_with("allkeys-") || *policy == CACHE_MODE => {
+                    Eviction::AllKeys
+                }
+                _ => Eviction::KeysWithTtl,
+            },
+            policy: policy.map(sanitize),
+            has_evicted: number("evicted_keys") > Some(0),
+            has_flushed: ["cmdstat_flushdb", "cmdstat_flushall", "cmdstat_swapdb"]
+                .iter()
+                .filter_map(|name| fields.get(name))
+                .any(|line| !line.starts_with("calls=0,")),
             connections: number("connected_clients").unwrap_or_default(),
             replicas: number("connected_slaves").unwrap_or_default(),
             replica_lines: (0..)
@@ -328,15 +350,18 @@ impl Info {
                 .collect(),
             needs_replicas: fields.contains_key("min_slaves_good_slaves"),
             scripts_ignore_min_replicas: version.is_some_and(predates_redis_6_2_7),
-            eviction_policy: policy
-                .filter(|policy| {
-                    policy.starts_with("volatile-")
-                        || policy.starts_with("allkeys-")
-                        || **policy == CACHE_MODE
-                })
-                .map(sanitize),
         }
     }
+}
+
+/// The text of `INFO`, which is empty if the server refuses the command.
+async fn ask_section(connection: &Connection, section: Option<&str>) -> RedisResult<String> {
+    let info = connection
+        .ask_optional(cmd("INFO").arg(section).take())
+        .await?;
+    Ok(info
+        .and_then(|info| from_redis_value(info).ok())
+        .unwrap_or_default())
 }
 
 /// Redis never had a version 6.3. That is KeyDB, which branched off before 6.2.7.
@@ -380,7 +405,8 @@ mod tests {
         let master = Info {
             run_id: Some("b1".into()),
             hides_promotions: true,
-            never_evicts: true,
+            eviction: Eviction::Never,
+            policy: Some("noeviction".into()),
             ..Info::default()
         };
         let read = Info::parse(&format!("{INFO}noeviction\r\nrole:master\r\n"));
@@ -404,15 +430,19 @@ mod tests {
         };
         let read = Info::parse(&format!("{INFO}noeviction\r\n{replication}0000c1\r\n"));
         assert_eq!(read, promoted);
-        for policy in ["volatile-lru", "volatile-ttl", "allkeys-random"] {
+        for (policy, eviction) in [
+            ("volatile-lru", Eviction::KeysWithTtl),
+            ("optimistic-volatile", Eviction::KeysWithTtl),
+            ("allkeys-random", Eviction::AllKeys),
+        ] {
             let read = Info::parse(&format!(
                 "{INFO}{policy}\r\nrole:slave\r\naof_enabled:1\r\n"
             ));
             let replica = Info {
                 is_replica: true,
                 persistence: Persistence::AppendOnly,
-                never_evicts: false,
-                eviction_policy: Some(policy.to_owned()),
+                eviction,
+                policy: Some(policy.to_owned()),
                 ..Info::parse(&format!("{INFO}noeviction"))
             };
             assert_eq!(read, replica);

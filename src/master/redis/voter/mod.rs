@@ -1,10 +1,12 @@
 //! Identifies the server on each new connection, and decides when the server may vote (S13, S14).
 //! [`MasterInfo::admit`] reads the server's age from `INFO` or from a stamp (`stamp.rs`), and
-//! compares the server with those seen before. `switchover.rs` and `pause.rs` shorten the wait.
+//! compares the server with those seen before. `ledger.rs` notices a flush. `switchover.rs`
+//! and `pause.rs` shorten the wait.
 
 mod address_checks;
 mod hazards;
 mod info;
+mod ledger;
 pub(super) mod log;
 mod pause;
 mod persistence;
@@ -25,6 +27,8 @@ use self::address_checks::AddressChecks;
 pub(crate) use self::address_checks::Replicas;
 pub(crate) use self::hazards::CLUSTER_NODE_WARNING;
 pub(crate) use self::info::Info;
+use self::ledger::Ledger;
+pub(crate) use self::ledger::LedgerTools;
 use self::log::MasterLog;
 use self::pause::StoredPause;
 pub(crate) use self::persistence::expiry_warning;
@@ -96,6 +100,7 @@ pub(crate) struct ServerStatus {
     /// The server's `SET NX` succeeds although a key of another type exists, such as a read lock.
     pub(crate) ignores_other_types: bool,
     pub(crate) pause: StoredPause,
+    pub(crate) ledger: Ledger,
     /// The time in the stamp of a server without a usable uptime. The loss of that stamp may be the
     /// only sign of a restart.
     expected_stamp: Option<Duration>,
@@ -159,6 +164,7 @@ impl MasterInfo {
         mut info: Info,
         asked: Moment,
         address: &str,
+        mut tools: LedgerTools,
     ) -> RedisResult<ServerStatus> {
         if info.is_loading {
             let loading = ErrorKind::Server(ServerErrorKind::BusyLoading);
@@ -168,13 +174,17 @@ impl MasterInfo {
         info.is_promoted |= info.hides_promotions;
         let server = info.replication();
         let pause = StoredPause::of(&info, &self.eligibility);
-        let (stamp, proof, ()) = tokio::try_join!(
+        tools.runs_scripts &= !info.is_replica && !info.is_sentinel;
+        let has_had_ledger = lock(&self.history).has_seen_ledger(info.instance_id().as_deref());
+        let (ledger, stamp, proof, ()) = tokio::try_join!(
             biased;
+            Ledger::open(connection, &self.eligibility, (info.eviction, tools), has_had_ledger),
             self.sync_stamp(connection, &mut info),
             self.read_proof(connection, &server),
             pause.begin_or_join(connection, &self.eligibility),
         )?;
         let mut warnings = info.warnings();
+        warnings.extend(info.eviction_warning(ledger.protection(&self.eligibility)));
         let expiry = expiry_warning(connection, &info).await?;
         warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
         if self.has_met_unrelated_server(&info, asked) {
@@ -184,8 +194,14 @@ impl MasterInfo {
             warnings.push((Topic::KeyPrefix, CLUSTER_NODE_WARNING.into()));
         }
         // Read the time after the replies, so that the server is at least as old as they report.
-        let mut status =
-            self.record_server(info, stamp, pause, address, self.eligibility.clock.now())?;
+        let mut status = self.record_server(
+            info,
+            stamp,
+            pause,
+            ledger,
+            address,
+            self.eligibility.clock.now(),
+        )?;
         // The stamp is an earlier reading of the server's clock, made by the client that stored it.
         self.record_time(&server, stamp.map(|stamp| stamp.first), None);
         self.record_time(&server, server.time, Some(asked));
@@ -233,9 +249,14 @@ impl MasterInfo {
         let is_same = |found| {
             Some(found) == status.generation
                 && self.overlaps(&info) == status.overlaps
-                && self.hazard(&info) == status.hazard
+                && self.hazard(&info, &status.ledger) == status.hazard
+                && info.eviction == status.ledger.eviction
         };
-        Ok(info.generation().is_none_or(is_same))
+        Ok(info.generation().is_none_or(is_same)
+            && status
+                .ledger
+                .is_unchanged(connection, &self.eligibility)
+                .await?)
     }
 
     /// Records the server's time, if a command that was sent at `asked` has just returned it.
@@ -294,11 +315,17 @@ impl MasterInfo {
             stamp::remove(connection, prefix, stamp::DURABLE_DATA).await?;
         }
         if info.is_dated_by_stamp() {
-            return stamp::date_server(connection, prefix, &name, time).await;
+            return stamp::date_server(connection, prefix, &name, time, info.eviction).await;
         }
         if info.has_no_repl_backlog && syncs_always(connection).await? {
             let start = time.saturating_sub(info.uptime.unwrap_or_default());
-            let since = stamp::store_if_absent(connection, prefix, stamp::DURABLE_DATA, start);
+            let since = stamp::store_if_absent(
+                connection,
+                prefix,
+                stamp::DURABLE_DATA,
+                start,
+                info.eviction,
+            );
             return Ok(since.await?.map(Stamp::from));
         }
         Ok(None)
@@ -310,6 +337,7 @@ impl MasterInfo {
         info: Info,
         stamp: Option<Stamp>,
         pause: StoredPause,
+        ledger: Ledger,
         address: &str,
         answered: Moment,
     ) -> RedisResult<ServerStatus> {
@@ -350,6 +378,8 @@ impl MasterInfo {
                 address,
             };
             let server_term = history.enter(server, self.effective_overlaps(overlaps), answered);
+            let (birth, emptied) = (ledger.birth.clone(), ledger.emptied(info.time, answered));
+            let server_term = history.record_ledger(server_term, birth, emptied, answered);
             history.record_primary(info.replication(), server_term);
             // With `min-replicas-to-write`, the role proves nothing: a primary that was replaced
             // long ago keeps its role, and merely refuses writes.
@@ -358,7 +388,7 @@ impl MasterInfo {
             }
             server_term
         };
-        let hazard = self.hazard(&info);
+        let hazard = self.hazard(&info, &ledger);
         self.has_met_safe_server.fetch_or(hazard.is_none(), Relaxed);
         Ok(ServerStatus {
             server_term,
@@ -373,6 +403,7 @@ impl MasterInfo {
             is_cluster_node: info.is_cluster_node,
             ignores_other_types: info.ignores_other_types,
             pause,
+            ledger,
             expected_stamp: stamp.filter(|_| info.uptime.is_none()),
             lacks_stamp: info.is_dated_by_stamp()
                 && stamp.is_none()

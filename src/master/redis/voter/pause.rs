@@ -125,7 +125,11 @@ impl StoredPause {
         key: &[u8],
     ) -> RedisResult<Option<LimitedPause>> {
         let answer = connection
-            .ask(stamp::set_command(key, self.stamp_value))
+            .ask(stamp::set_command(
+                key,
+                self.stamp_value,
+                Some(SERVER_STAMP_TTL),
+            ))
             .await;
         match ServerError::of_answer(&answer) {
             Some(error) if error.is_permanent() => Ok(Some(LimitedPause::Forbidden)),

@@ -6,7 +6,7 @@
 //!
 //! | name | content |
 //! |---|---|
-//! | `<server>` | The time since which the server has kept its data without loss. The key is kept for a year. |
+//! | `<server>` | The time since which the server has kept its data without loss. The key is kept for a year, or for ever if the server can evict keys. |
 //! | `corrected-<server>` | A second timestamp, written if the first lies in the future because the server's clock was set back. Clients use the earlier of the two times. |
 //! | `switchover-<replication id>` | Written once a client has proved that a switchover lost no data. The value is the time since which this primary and its predecessors have kept the data. |
 //! | `writable-<id>` | Written by a client with `max_pause` when it finds that the server accepts writes. When the time `max_pause` has passed since then, the client cuts the quarantine short. |
@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use ::redis::{Cmd, RedisResult, Value, cmd};
 
+use super::ledger::Eviction;
 use crate::format::{key, value};
 use crate::master::redis::wire::connection::Connection;
 use crate::settings::timing::{CLOCK_SET_BACK_BY, SERVER_STAMP_TTL};
@@ -64,11 +65,12 @@ pub(super) async fn date_server(
     prefix: &[u8],
     name: &str,
     time: Duration,
+    eviction: Eviction,
 ) -> RedisResult<Option<Stamp>> {
     let second_name = format!("corrected-{name}");
     let (first, mut second) = tokio::try_join!(
         biased;
-        store_if_absent(connection, prefix, name, time),
+        store_if_absent(connection, prefix, name, time, eviction),
         find(connection, prefix, &second_name),
     )?;
     // Another client may have stored the stamp a moment after `time` was read.
@@ -76,7 +78,7 @@ pub(super) async fn date_server(
     if first.is_some_and(is_in_future) && second.is_none_or(is_in_future) {
         // The second stamp may be in the future too, if the clock was set back twice.
         remove(connection, prefix, &second_name).await?;
-        second = store_if_absent(connection, prefix, &second_name, time).await?;
+        second = store_if_absent(connection, prefix, &second_name, time, eviction).await?;
     }
     Ok(first.map(|first| Stamp {
         first,
@@ -100,18 +102,21 @@ pub(super) async fn store_if_absent(
     prefix: &[u8],
     name: &str,
     time: Duration,
+    eviction: Eviction,
 ) -> RedisResult<Option<Duration>> {
     let key = key::server_stamp(prefix, name);
-    let set = set_command(&key, time);
+    // With a TTL the stamp could be evicted, and each new client would then wait for a whole pause.
+    let life = (eviction == Eviction::Never).then_some(SERVER_STAMP_TTL);
+    let set = set_command(&key, time, life);
     let (_, found) =
         tokio::try_join!(biased; connection.ask_optional(set), read(connection, &key))?;
     Ok(found)
 }
 
-pub(super) fn set_command(key: &[u8], time: Duration) -> Cmd {
+pub(super) fn set_command(key: &[u8], time: Duration, life: Option<Duration>) -> Cmd {
     let mut set = cmd("SET");
     set.arg(key).arg(time.as_micros() as u64).arg("NX");
-    set.arg("PX").arg(SERVER_STAMP_TTL.as_millis() as u64);
+    set.arg(life.map(|life| ("PX", life.as_millis() as u64)));
     set
 }
 

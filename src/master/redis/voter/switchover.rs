@@ -83,7 +83,8 @@ impl MasterInfo {
         {
             let prefix = &self.eligibility.key_prefix;
             let since = time.saturating_sub(age);
-            stamp::store_if_absent(connection, prefix, &stamp::switchover_name(id), since).await?;
+            let (name, eviction) = (stamp::switchover_name(id), status.ledger.eviction);
+            stamp::store_if_absent(connection, prefix, &name, since, eviction).await?;
         }
         Ok(switchover)
     }

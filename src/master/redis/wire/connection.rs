@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{
@@ -24,6 +25,9 @@ pub(crate) struct Connection {
     pub(crate) substitutes: Substitutes,
     /// False if `CONFIG GET` is known to be refused, so that the server does not log more refusals.
     pub(crate) may_read_config: bool,
+    /// How often the server has reported a flush of any database. A report is counted before any
+    /// later reply is delivered.
+    pub(crate) flushes: Arc<AtomicU64>,
     login_renewal: Arc<LoginRenewal>,
     /// The task that drives a simulated connection. Over TCP, the redis crate owns that task.
     #[cfg(feature = "testing")]
@@ -42,6 +46,7 @@ impl Connection {
                 .await?,
             substitutes: Substitutes::default(),
             may_read_config: true,
+            flushes: Arc::default(),
             login_renewal: Arc::default(),
             #[cfg(feature = "testing")]
             _driver: None,
@@ -62,6 +67,7 @@ impl Connection {
             inner,
             substitutes: Substitutes::default(),
             may_read_config: true,
+            flushes: Arc::default(),
             login_renewal: Arc::default(),
             _driver: Some(driver.into()),
         })
@@ -136,13 +142,22 @@ impl Connection {
     }
 
     /// Loads the scripts that are called by hash. Returns whether the server allows that.
-    pub(crate) async fn load_scripts(&self) -> RedisResult<bool> {
+    pub(crate) async fn load_scripts(&self, with_ledger: bool) -> RedisResult<bool> {
         let load = async |script: &LuaScript| {
             let mut command = cmd("SCRIPT");
             command.arg("LOAD").arg(&script.text);
             log_if_refused(&command, self.ask(command.clone()).await)
         };
-        let loaded = try_join_all(script::CALLED_BY_HASH.map(|script| load(script))).await?;
+        let usual = script::CALLED_BY_HASH.into_iter().map(|script| &**script);
+        let scripts: Vec<&LuaScript> = if with_ledger {
+            usual
+                .chain([&*script::SET])
+                .map(LuaScript::with_ledger)
+                .collect()
+        } else {
+            usual.collect()
+        };
+        let loaded = try_join_all(scripts.into_iter().map(load)).await?;
         Ok(loaded.iter().all(Option::is_some))
     }
 

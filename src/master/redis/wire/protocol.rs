@@ -11,7 +11,7 @@ use super::server_error::ServerError;
 use crate::core::Ttl;
 use crate::format::{key, permits, value};
 use crate::master::queue::{Advice, Join};
-use crate::master::{Action, Answer, Command, Fault, Reply};
+use crate::master::{Action, Answer, Command, Fault, LedgerParams, Reply};
 use crate::runtime::log::log;
 use crate::settings::timing::POLL_INTERVAL;
 
@@ -21,11 +21,15 @@ const COUNT_LIMIT: i64 = 1 << 53;
 /// Encodes a command. With `sends_source`, a script is sent with `EVAL` instead of `EVALSHA`.
 pub(crate) fn encode(command: &Command, sends_source: bool) -> Cmd {
     match (script::for_command(command), command.action) {
-        (_, Action::Take(ttl)) | (None, Action::Restore(ttl)) => set_if_free(command, ttl),
+        (None, Action::Take(ttl) | Action::Restore(ttl)) => set_if_free(command, ttl),
         (Some(script), action) => {
             let script = script.call(sends_source || !action.is_called_by_hash());
             let mut call = Cmd::with_capacity(9, 192 + script.1.len() + 2 * command.key.len());
-            add_arguments(call.arg(script), command);
+            call.arg(script);
+            match &command.server.ledger {
+                Some(ledger) => add_arguments_with_ledger(&mut call, command, ledger),
+                None => add_arguments(&mut call, command),
+            }
             call
         }
         (None, Action::Leave(client)) => cmd("ZREM")
@@ -126,6 +130,29 @@ fn name(command: &Cmd) -> String {
     }
 }
 
+/// Like [`add_arguments`], with the ledger as the last key, and its birth as the last argument.
+fn add_arguments_with_ledger(script: &mut Cmd, command: &Command, ledger: &LedgerParams) {
+    let mut own = Cmd::with_capacity(8, 192 + 2 * command.key.len());
+    add_arguments(&mut own, command);
+    let mut words = own.args_iter().filter_map(|word| match word {
+        Arg::Simple(word) => Some(word),
+        _ => None,
+    });
+    let count = words
+        .next()
+        .and_then(|word| str::from_utf8(word).ok()?.parse().ok());
+    let count: usize = count.expect("the number of keys comes first");
+    script.arg(count + 1);
+    for key in words.by_ref().take(count) {
+        script.arg(key);
+    }
+    script.arg(&*ledger.key);
+    for argument in words {
+        script.arg(argument);
+    }
+    script.arg(ledger.birth.as_deref().unwrap_or_default());
+}
+
 /// Adds the number of keys, the keys and the arguments of the command's script.
 fn add_arguments(script: &mut Cmd, command: &Command) {
     let key = &*command.key_on_server();
@@ -159,9 +186,10 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             let fixed = fixed.map(|fixed| command.key_life(fixed));
             script.arg((1, key, token, command.key_life(ttl), fixed))
         }
-        Action::TakeShared(ttl, None) | Action::Restore(ttl) | Action::Extend { ttl, .. } => {
-            script.arg((1, key, token, command.key_life(ttl)))
-        }
+        Action::Take(ttl)
+        | Action::TakeShared(ttl, None)
+        | Action::Restore(ttl)
+        | Action::Extend { ttl, .. } => script.arg((1, key, token, command.key_life(ttl))),
         Action::ReleaseAndWake(client) => match permits::parse_key(&command.key) {
             // The release of a permit also names the semaphore's queue and its reservations.
             Some((semaphore, _)) if !command.token.is_shared() => {
@@ -316,7 +344,8 @@ fn parse_error(action: Action, error: &RedisError) -> Reply {
     // than from the counter.
     let is_counter_error = action.uses_counter() && !matches!(action, Action::Raise { .. });
     match ServerError::of(error) {
-        None => Err(Fault::Broken { cause }),
+        // After a loss of data, only a new connection finds out when the server may vote again.
+        None | Some(ServerError::Emptied) => Err(Fault::Broken { cause }),
         Some(ServerError::Counter) if action.uses_counter() => Err(Fault::Counter { cause }),
         Some(ServerError::WrongType) if is_counter_error => Err(Fault::Counter { cause }),
         // The key is not a lock at all, so its value is not the token.

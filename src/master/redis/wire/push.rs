@@ -1,6 +1,11 @@
 //! Parses RESP3 pushes: invalidations from `CLIENT TRACKING`, and published messages.
 
-use ::redis::{PushInfo, Value};
+use ::redis::{PushInfo, PushKind, Value};
+
+/// Whether the push reports `FLUSHDB` or `FLUSHALL`. It does not say of which database.
+pub(crate) fn is_flush(push: &PushInfo) -> bool {
+    push.kind == PushKind::Invalidate && changed_keys(push).is_none()
+}
 
 /// The keys in an invalidation push; `None` if all keys may have changed.
 pub(crate) fn changed_keys(push: &PushInfo) -> Option<impl Iterator<Item = &[u8]>> {

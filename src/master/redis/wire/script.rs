@@ -12,38 +12,69 @@ pub(crate) struct LuaScript {
     pub(crate) text: String,
     /// The SHA-1 for `EVALSHA`.
     pub(crate) hash: String,
+    /// The same script for a server that can evict keys.
+    with_ledger: Option<Box<LuaScript>>,
 }
 
-/// Defines a static for each script, whose source is the concatenation of the listed Lua files.
+/// The concatenation of these Lua files.
+macro_rules! source {
+    ($($file:literal),+) => {
+        concat!($(include_str!(concat!("../../scripts/", $file, ".lua"))),+)
+    };
+}
+
+/// Defines the ways to run a script with the ledger. Each has the files that come before the
+/// script, and the statement that runs it as the function `script`.
+macro_rules! ledger_forms {
+    ($($name:ident: $($file:literal),* => $ending:literal;)+) => {
+        $(const $name: (&str, &str) = (source!("ledger/base", "ledger/restore" $(, $file)*), $ending);)+
+    };
+}
+
+ledger_forms! {
+    READS_LOCK: => "restore_keys(1, 1) return script()";
+    READS_PERMITS: => "restore_keys(2, #KEYS - 1) return script()";
+    READS_ALL: => "restore_keys(1, #KEYS) return script()";
+    SETS_TOKEN: "ledger/sweep", "ledger/record", "ledger/lock" => "return change_lock(script, ARGV[1])";
+    SWAPS_TOKEN: "ledger/sweep", "ledger/record", "ledger/lock" => "return change_lock(script, ARGV[2])";
+    SETS_COUNT: "ledger/sweep", "ledger/record", "ledger/lock", "ledger/fenced" => "return change_fenced(script)";
+    SETS_SHARE: "ledger/sweep", "ledger/record", "ledger/share" => "return change_share(script)";
+}
+
+/// Defines a static for each script, from its Lua files and the way in which it uses the ledger.
 macro_rules! scripts {
-    ($($name:ident: $($file:literal),+;)+) => {
+    ($($name:ident: $($file:literal),+ $(=> $form:ident)?;)+) => {
         $(pub(crate) static $name: LazyLock<LuaScript> = LazyLock::new(|| {
-            LuaScript::of(concat!($(include_str!(concat!("../../scripts/", $file, ".lua"))),+))
+            LuaScript::of(source!($($file),+))$(.add_ledger_form($form))?
         });)+
     };
 }
 
 scripts! {
-    TAKE_FENCED: "take_fenced";
-    TAKE_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "shared/take", "shared/share";
-    RAISE: "raise";
-    EXTEND: "extend";
-    EXTEND_SHARED: "format/base", "format/lock", "shared/clock", "shared/extend", "shared/share";
-    RELEASE: "release";
-    RELEASE_AND_WAKE: "format/base", "format/queue", "wake", "release_and_wake";
-    RELEASE_SHARED: "format/base", "format/lock", "format/queue", "wake", "shared/release";
-    KEEP_SHARED: "format/base", "format/lock", "shared/clock", "shared/keep";
-    RELEASE_PERMIT: "format/base", "format/queue", "wake", "permit/offer", "permit/release";
+    TAKE_FENCED: "take_fenced" => SETS_COUNT;
+    TAKE_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "shared/take", "shared/share" => SETS_SHARE;
+    RAISE: "raise" => SETS_COUNT;
+    EXTEND: "extend" => SETS_TOKEN;
+    EXTEND_SHARED: "format/base", "format/lock", "shared/clock", "shared/extend", "shared/share" => SETS_SHARE;
+    RELEASE: "release" => SETS_TOKEN;
+    RELEASE_AND_WAKE: "format/base", "format/queue", "wake", "release_and_wake" => SETS_TOKEN;
+    RELEASE_SHARED: "format/base", "format/lock", "format/queue", "wake", "shared/release" => SETS_SHARE;
+    KEEP_SHARED: "format/base", "format/lock", "shared/clock", "shared/keep" => SETS_SHARE;
+    RELEASE_PERMIT: "format/base", "format/queue", "wake", "permit/offer", "permit/release" => SETS_TOKEN;
     BATCH: "batch";
     TAKE_EACH_FENCED: "each/begin", "take_fenced", "each/end";
     TAKE_EACH_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "each/begin", "shared/take", "shared/share", "each/end";
     RELEASE_EACH_SHARED: "format/base", "format/lock", "format/queue", "wake", "each/begin", "shared/release", "each/end";
-    JOIN: "format/base", "format/lock", "format/queue", "join/base", "join/plain";
-    FAIR_JOIN: "format/base", "format/lock", "format/queue", "join/base", "join/fair";
-    JOIN_SEMAPHORE: "format/base", "format/lock", "format/queue", "permit/offer", "permit/join";
-    READ: "format/base", "format/lock", "format/queue", "read";
-    SWAP: "swap";
-    SET_MARKER: "format/base", "set_marker";
+    JOIN: "format/base", "format/lock", "format/queue", "join/base", "join/plain" => READS_LOCK;
+    FAIR_JOIN: "format/base", "format/lock", "format/queue", "join/base", "join/fair" => READS_LOCK;
+    JOIN_SEMAPHORE: "format/base", "format/lock", "format/queue", "permit/offer", "permit/join" => READS_PERMITS;
+    READ: "format/base", "format/lock", "format/queue", "read" => READS_ALL;
+    SWAP: "swap" => SWAPS_TOKEN;
+    SET_MARKER: "format/base", "set_marker" => SETS_TOKEN;
+    SET: "ledger/set" => SETS_TOKEN;
+    GET: "ledger/base", "ledger/get";
+    BEGIN_LEDGER: "ledger/begin";
+    TIDY_LEDGER: "ledger/base", "ledger/sweep", "ledger/tidy";
     CHECK_PERMISSIONS: "allowed";
     SUBSTITUTES: "substitutes";
 }
@@ -64,6 +95,16 @@ pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 10] = [
 
 /// The script that executes this command; `None` if the command needs no script.
 pub(crate) fn for_command(command: &Command) -> Option<&'static LuaScript> {
+    match (without_ledger(command), command.action) {
+        (script, _) if command.server.ledger.is_none() => script,
+        (Some(script), _) => Some(script.with_ledger()),
+        (None, Action::Take(_) | Action::Restore(_)) => Some(SET.with_ledger()),
+        (None, Action::Check | Action::ReadMarker) => Some(&GET),
+        (None, _) => None,
+    }
+}
+
+fn without_ledger(command: &Command) -> Option<&'static LuaScript> {
     Some(match (command.action, command.token.is_shared()) {
         (Action::TakeFenced(_), _) => &TAKE_FENCED,
         (Action::TakeShared(..), _) | (Action::Restore(_), true) => &TAKE_SHARED,
@@ -102,7 +143,29 @@ impl LuaScript {
     fn of(files: &str) -> Self {
         let text = strip_comments(files);
         let hash = Script::new(&text).get_hash().to_owned();
-        Self { text, hash }
+        let with_ledger = None;
+        Self {
+            text,
+            hash,
+            with_ledger,
+        }
+    }
+
+    fn add_ledger_form(self, (start, ending): (&str, &str)) -> Self {
+        let source = format!(
+            "{start}local function script()\n{}\nend\n{ending}",
+            self.text
+        );
+        let with_ledger = Some(Box::new(Self::of(&source)));
+        Self {
+            with_ledger,
+            ..self
+        }
+    }
+
+    /// The form for a server that can evict keys. `ledger/base.lua` has its further arguments.
+    pub(crate) fn with_ledger(&self) -> &Self {
+        self.with_ledger.as_deref().unwrap_or(self)
     }
 }
 

@@ -23,6 +23,8 @@ pub(crate) enum ServerError {
     DeniedCommand,
     /// The ACL forbids a key.
     DeniedKey,
+    /// The ledger is not the one that the connection has found, so the server has lost data.
+    Emptied,
     Loading,
     /// The server can't write to its disk.
     Misconf,
@@ -131,6 +133,7 @@ impl ServerError {
             "CLUSTERDOWN" => Self::SlotNotServed,
             "COUNTER" => Self::Counter,
             "CROSSSLOT" => Self::CrossSlot,
+            "EMPTIED" => Self::Emptied,
             "LOADING" => Self::Loading,
             "MISCONF" => Self::Misconf,
             "MOVED" => Self::Moved,
