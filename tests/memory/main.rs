@@ -14,6 +14,7 @@ mod cancellation;
 mod config;
 mod connect;
 mod election;
+mod eviction;
 mod extension;
 mod fencing;
 mod health;

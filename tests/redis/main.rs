@@ -23,6 +23,7 @@ mod connection;
 mod credentials;
 mod crossslot;
 mod election;
+mod eviction;
 mod extension;
 mod failover;
 mod fencing;

@@ -6,6 +6,7 @@ mod failover {
     mod switchover;
 }
 mod grant;
+mod ledger;
 mod membership;
 mod once;
 mod release;

@@ -21,7 +21,7 @@ use crate::support::wait::{LIMIT, eventually};
 use crate::support::{self, inspect};
 
 /// The words of one of the documented lines, after `SETUSER`.
-fn documented(index: usize) -> Vec<&'static str> {
+pub fn documented(index: usize) -> Vec<&'static str> {
     let mut lines = include_str!("../../../docs/servers.md")
         .lines()
         .filter_map(|line| line.strip_prefix("ACL SETUSER "));
@@ -29,7 +29,7 @@ fn documented(index: usize) -> Vec<&'static str> {
     line.split(' ').collect()
 }
 
-async fn set_user(server: &Server, rules: &[&str]) {
+pub async fn set_user(server: &Server, rules: &[&str]) {
     let mut acl = redis::cmd("ACL");
     acl.arg("SETUSER").arg(rules);
     let _: () = inspect::ask(&server.url(), &acl).await;
@@ -47,7 +47,7 @@ fn redlock(server: &Server) -> Redlock {
 }
 
 /// How many commands the server has refused for want of permission.
-async fn denied(server: &Server) -> usize {
+pub async fn denied(server: &Server) -> usize {
     server.ask::<Vec<redis::Value>>("ACL LOG").await.len()
 }
 

@@ -1,5 +1,6 @@
 //! Observes the commands that masters execute, and passes them on to the checks and the coverage.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -67,6 +68,7 @@ impl World {
             }
             return;
         }
+        let words = without_ledger(words);
         let words = as_set(&words).unwrap_or(words);
         if let Some(key) = key(&words) {
             let is_extension =
@@ -265,6 +267,38 @@ impl World {
 }
 
 type Words = Vec<Vec<u8>>;
+
+/// The command that a server without a ledger would get in place of this one.
+fn without_ledger(mut words: Words) -> Words {
+    let script = words.get(1).filter(|_| words[0] == b"EVAL");
+    let script = script.map_or(Cow::Borrowed(""), |script| String::from_utf8_lossy(script));
+    let is_set = script.contains("local function script()\nreturn redis.call('SET'");
+    let is_get = script.ends_with("return value");
+    if script.ends_with("return birth") || script.contains("'ZADD', ledger, 'XX'") {
+        return vec![b"LEDGER".to_vec(), words.swap_remove(3)];
+    } else if !script.starts_with("local ledger") {
+        return words;
+    }
+    let keys: usize = String::from_utf8_lossy(&words[2]).parse().unwrap();
+    words.pop();
+    words.remove(2 + keys);
+    words[2] = (keys - 1).to_string().into();
+    let word = |text: &str| text.as_bytes().to_vec();
+    match &words[3..] {
+        [key, _] if is_get => vec![word("GET"), key.clone()],
+        [key, token, ttl] if is_set => {
+            vec![
+                word("SET"),
+                key.clone(),
+                token.clone(),
+                word("NX"),
+                word("PX"),
+                ttl.clone(),
+            ]
+        }
+        _ => words,
+    }
+}
 
 /// The `SET NX` that a call of `set_marker.lua` stands for.
 fn as_set(words: &[Vec<u8>]) -> Option<Words> {

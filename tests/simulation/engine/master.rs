@@ -310,6 +310,17 @@ impl Master {
         call.client
     }
 
+    pub(crate) fn evict(&self, world: &World, is_chosen: impl Fn(&[u8]) -> bool) {
+        self.server().evict(self.clock(now()), is_chosen);
+        self.notify(world);
+    }
+
+    /// Flushes the database of the locks, or another one.
+    pub(crate) fn flush(&self, world: &World, has_locks: bool) {
+        self.server().flush(has_locks);
+        self.notify(world);
+    }
+
     pub(crate) fn flush_scripts(&self) {
         self.has_flushed_scripts.set(true);
         self.server.borrow_mut().flush_scripts();

@@ -26,9 +26,26 @@ pub(crate) struct Outcome {
     pub(crate) log: Vec<String>,
 }
 
+/// With this added to it, a seed runs on masters that keep evicting keys.
+pub(crate) const EVICTING: u64 = 1_000_000_000_000;
+
 /// Runs a seed, with or without a log.
 pub(crate) fn run(seed: u64, planted: Planted, logs: bool) -> Outcome {
     PANIC.set(None);
+    if let Some(plain) = seed.checked_sub(EVICTING) {
+        let (world, result);
+        if failover::has_seed(plain) {
+            world = World::new(Setting::of_failover(plain, planted).with_eviction(), logs);
+            result = failover::run(&world);
+        } else {
+            world = World::new(Setting::of(plain, planted).with_eviction(), logs);
+            result = Runner::new(&world).until_over();
+        }
+        return Outcome {
+            seed,
+            ..Outcome::of(&world, result)
+        };
+    }
     if failover::has_seed(seed) {
         let world = World::new(Setting::of_failover(seed, planted), logs);
         return Outcome::of(&world, failover::run(&world));

@@ -5,6 +5,7 @@ mod acquire;
 mod cancellation;
 mod connect;
 mod connection;
+mod eviction;
 mod extension;
 mod fail_if_busy;
 mod failover;

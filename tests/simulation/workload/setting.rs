@@ -8,7 +8,7 @@ use super::failover_plan::Plan;
 use crate::engine::clock::{ms, now};
 use crate::engine::faults::Kind;
 use crate::engine::master::Skew;
-use crate::engine::server::Options;
+use crate::engine::server::{Options, Policy};
 
 pub(crate) const DEFAULT_TTL: Duration = ms(10_000);
 pub(crate) const CLOCK_ORIGIN: Duration = Duration::from_secs(1_800_000_000);
@@ -47,6 +47,9 @@ pub(crate) struct Setting {
     pub(crate) rolling: Option<Kind>,
     pub(crate) no_kill: bool,
     pub(crate) old: bool,
+    pub(crate) policy: Policy,
+    /// The masters evict before one command in so many, or never if this is 0.
+    pub(crate) evicts_once_in: u32,
     pub(crate) durable: Vec<bool>,
     pub(crate) skews: Vec<Skew>,
     /// If there is one, all `masters` are the servers and sentinels of a single master that fails
@@ -60,6 +63,8 @@ pub(crate) enum Planted {
     Nothing,
     /// Masters that have lost their memory vote at once.
     NoQuarantine,
+    /// Masters that evict keys report `noeviction`, so the clients keep no ledger.
+    DeniedEviction,
     /// Clocks of masters run fast, and nobody allows for it.
     NoDrift,
     /// Masters take no notice of `NX`.
@@ -175,6 +180,8 @@ impl Setting {
             peace: ms(*dice.pick(&[150, 500, 1500])).max(scale / 5),
             rolling: (masters > 1 && !is_long && dice.chance(40)).then_some(outage),
             no_kill: dice.chance(10),
+            policy: Policy::NoEviction,
+            evicts_once_in: 0,
             old: dice.chance(10)
                 || matches!(
                     planted,
@@ -287,6 +294,17 @@ impl Setting {
         self.timeout(DEFAULT_TTL)
     }
 
+    /// The same on masters that keep evicting all keys with a TTL.
+    pub(crate) fn with_eviction(self) -> Self {
+        Self {
+            policy: [Policy::Volatile, Policy::Hidden][self.seed as usize / 3 % 2],
+            evicts_once_in: [4, 16, 64][self.seed as usize % 3],
+            // The ledger needs `PTTL`.
+            old: false,
+            ..self
+        }
+    }
+
     pub(crate) fn options(&self, master: usize) -> Options {
         Options {
             durable: self.durable[master],
@@ -295,6 +313,10 @@ impl Setting {
             followed: self.faults.contains(&Kind::Promote) || self.group.is_some(),
             needs_replica: self.group.as_ref().is_some_and(|plan| plan.needs_replica),
             facade: None,
+            policy: self.policy,
+            evicts_once_in: self.evicts_once_in,
+            denies_eviction: self.planted == Planted::DeniedEviction,
+            no_tracking: false,
             ignores_nx: self.planted == Planted::NoNx,
             overwrites_sets: self.planted == Planted::NoSharedNx,
             disguised: self.planted == Planted::Disguise,

@@ -89,6 +89,13 @@ impl Ledger {
             .transpose()?
             .is_some_and(|tidied| !is_impossible(&tidied));
         opened.is_sharded = two_slots.transpose()? == Some(Err(ServerError::CrossSlot));
+        if opened.is_sharded && opened.has_copies {
+            // A service that computes slots in another way would refuse each command with a ledger.
+            let key = key::server_stamp(prefix, "none");
+            let keys = (&key, ledger::key_beside(prefix, &key));
+            let same_slot = cmd("EVAL").arg(("return 1", 2, keys)).take();
+            opened.has_copies = ask(connection, same_slot).await? != Err(ServerError::CrossSlot);
+        }
         let Some(Ok(first)) = first.transpose()? else {
             return Ok(opened);
         };

@@ -155,12 +155,41 @@ impl Server {
     fn of_set(&mut self, call: Call, words: &[Vec<u8>]) -> Result<Reply, Reply> {
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         Ok(match &*words {
-            [b"ZADD", key, score, member] => {
-                let score = number(score).ok_or_else(not_a_number)?;
-                self.change_set(call, key, |set| set.add(member, score).into())?
+            [b"ZADD", key, b"XX", _, b""] => self.change_set(call, key, |_| 0)?,
+            [b"ZADD", key, pairs @ ..] => {
+                let pair = |pair: &[&[u8]]| Some((number(pair[0])?, pair.get(1)?.to_vec()));
+                let pairs: Option<Vec<_>> = pairs.chunks(2).map(pair).collect();
+                let pairs = pairs.ok_or_else(not_a_number)?;
+                self.change_set(call, key, |set| {
+                    let add = |(score, member): &(i64, Vec<u8>)| i64::from(set.add(member, *score));
+                    pairs.iter().map(add).sum()
+                })?
             }
-            [b"ZREM", key, member] => {
-                self.change_set(call, key, |set| set.remove(member).into())?
+            [b"ZREM", key, members @ ..] => self.change_set(call, key, |set| {
+                members
+                    .iter()
+                    .map(|member| i64::from(set.remove(member)))
+                    .sum()
+            })?,
+            [
+                b"ZRANGE",
+                key,
+                [b'[' | b'(', ..],
+                [b'(', end @ ..],
+                b"BYLEX",
+                limit @ ..,
+            ] => {
+                let most = limit.last().and_then(|most| number(most));
+                let (is_inclusive, start) = (words[2][0] == b'[', &words[2][1..]);
+                let set = self.read_set(call, key)?;
+                let all = set.in_order();
+                let within = all.iter().filter(|(member, _)| {
+                    (*member > start || is_inclusive && *member == start) && *member < end
+                });
+                members(
+                    within.take(most.map_or(usize::MAX, |most| most as usize)),
+                    &[],
+                )
             }
             [b"ZREMRANGEBYSCORE", key, least, most] => {
                 let range = scores(least, most)?;

@@ -1,6 +1,7 @@
 //! What a Redis server does with commands, as far as this library uses it.
 //! `scenarios/parity.rs` compares it with a real one.
 
+mod eviction;
 mod keys;
 mod lua;
 mod replication;
@@ -11,6 +12,8 @@ pub(crate) mod thread;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use self::eviction::Policy;
+use self::eviction::Statistics;
 use self::replication::Replication;
 use self::resp::{Reply, invalidation, message};
 use self::store::Store;
@@ -38,6 +41,7 @@ pub(crate) struct Server {
     pub(crate) refuses_logins: bool,
     /// The connections of other applications, which only `INFO` shows.
     pub(crate) other_connections: usize,
+    statistics: Statistics,
     /// What it tells its clients by itself.
     pub(crate) pushes: Vec<(i64, Vec<u8>)>,
     /// The clients that were killed by others.
@@ -58,6 +62,13 @@ pub(crate) struct Options {
     /// It has `min-replicas-to-write 1`.
     pub(crate) needs_replica: bool,
     pub(crate) facade: Option<Facade>,
+    pub(crate) policy: Policy,
+    /// It evicts before one command in so many, or never if this is 0.
+    pub(crate) evicts_once_in: u32,
+    /// A planted fault: it reports `noeviction`, whatever its policy.
+    pub(crate) denies_eviction: bool,
+    /// `CLIENT TRACKING` is disabled, so it reports no flush.
+    pub(crate) no_tracking: bool,
     /// A planted fault: it takes no notice of `NX`.
     pub(crate) ignores_nx: bool,
     /// A planted fault: the same, where the key is a set.
@@ -138,6 +149,7 @@ impl Server {
             is_out_of_memory: false,
             refuses_logins: false,
             other_connections: 0,
+            statistics: Statistics::default(),
             pushes: Vec::new(),
             killed: Vec::new(),
         }
@@ -192,6 +204,7 @@ impl Server {
             return Reply::error("ERR empty command");
         };
         let name = text(name).to_ascii_uppercase();
+        self.evict_now_and_then(call.now);
         let reply = self.of_client(call, &name, args, words);
         // `CLIENT CACHING` applies to the next command alone.
         if name != "CLIENT"
@@ -354,7 +367,7 @@ impl Server {
             ("ID", []) => Reply::Int(call.client),
             ("SETNAME", [_]) => Reply::Okay,
             ("SETINFO", _) => Reply::error("ERR unknown subcommand 'SETINFO'"),
-            ("TRACKING", [on, options @ ..]) if on == "ON" => {
+            ("TRACKING", [on, options @ ..]) if on == "ON" && !self.options.no_tracking => {
                 if let Some(client) = self.clients.get_mut(&call.client) {
                     let has = |wanted: &str| options.iter().any(|option| option == wanted);
                     client.tracking = Some(Tracking {
@@ -422,13 +435,14 @@ impl Server {
             "# Server\r\nredis_version:7.0.15\r\nrun_id:{run_id}\r\n\
              server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\r\n\
              # Clients\r\nconnected_clients:{}\r\n\r\n\
-             # Memory\r\nmaxmemory_policy:noeviction\r\n\r\n\
+             # Memory\r\n{}\r\n\
              # Persistence\r\nloading:{}\r\naof_enabled:{}\r\n\r\n\
              # Replication\r\n{}",
             (now - self.replication.hidden_lead) * 1000,
             // Both are whole seconds of its clock.
             now / 1000 - started / 1000,
             self.clients.len() + self.other_connections,
+            self.eviction_info(),
             u8::from(self.is_loading),
             u8::from(self.options.durable),
             self.replication_info(),

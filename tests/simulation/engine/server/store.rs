@@ -79,6 +79,11 @@ impl Store {
         self.keys.remove(key).is_some()
     }
 
+    /// Removes a key, but not from the history. So the checks expect that nobody misses it (S29).
+    pub(crate) fn evict(&mut self, key: &[u8]) {
+        self.keys.remove(key);
+    }
+
     /// Removes a key if its time is over; says whether it did.
     pub(crate) fn expire(&mut self, key: &[u8], now: u64) -> bool {
         let over = self.keys.contains_key(key) && self.get(key, now).is_none();

@@ -1,0 +1,104 @@
+//! A flush counts as a restart (S13), in which holders reclaim their locks (S20).
+
+use redquorum::Redlock;
+
+use super::*;
+use crate::quarantine::{SHORT, grow_up, is_quarantined, long_quarantine};
+use crate::support::client::{cold, state, until_unhealthy};
+use crate::support::fleet::Fleet;
+
+/// Checks that `lose` takes no lock from its holder, and gives none to a running or a new client.
+pub async fn assert_counts_as_restart(fleet: &Fleet, lose: impl AsyncFn(&Server)) {
+    let builder = || Redlock::builder().masters(fleet.urls());
+    let (holder, running) = tokio::join!(connect(builder()), connect(builder()));
+    let mut all = Vec::new();
+    for kind in [
+        Kind::Plain,
+        Kind::Fenced,
+        Kind::Shared,
+        Kind::OneOf,
+        Kind::Run,
+    ] {
+        let name = format!("{kind:?}");
+        let held = kind.call(&holder, &name).acquire(LIMIT).await.unwrap();
+        fleet.until_held(&held.lease()).await;
+        all.push((kind, name, held));
+    }
+    for server in fleet.iter() {
+        lose(server).await;
+    }
+    let new = cold(builder());
+    for is_after_quarantine in [false, true] {
+        for rival in [&running, &new] {
+            if is_after_quarantine {
+                rival
+                    .lock("free")
+                    .wait(LIMIT)
+                    .await
+                    .unwrap()
+                    .release()
+                    .await
+                    .unwrap();
+            }
+            for (kind, name, _) in &all {
+                let granted = kind.rival().call(rival, name).acquire(Wait::No).await;
+                assert!(granted.is_err(), "{kind:?} has a second holder");
+            }
+        }
+    }
+    for (_, _, held) in all {
+        held.release().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn s20_holders_keep_their_locks_through_a_flush() {
+    let check = async |(masters, arguments, command): (usize, &[&str], &str)| {
+        let fleet = Fleet::start_with(masters, arguments).await;
+        assert_counts_as_restart(&fleet, async |server| server.run(command).await).await;
+    };
+    let evicting = cache("volatile-lru");
+    let without_client = [&evicting[..], &["--rename-command", "CLIENT", ""]].concat();
+    let cases = [
+        (1, &[][..], "FLUSHDB"),
+        (3, &[], "FLUSHALL ASYNC"),
+        (1, &evicting, "FLUSHALL"),
+        (1, &without_client, "FLUSHDB"),
+    ];
+    futures::future::join_all(cases.map(check)).await;
+}
+
+#[tokio::test]
+async fn s13_a_first_client_waits_only_if_the_server_was_flushed() {
+    for is_flushed in [false, true] {
+        let server = Server::start().await;
+        grow_up(&server).await;
+        if is_flushed {
+            server.wipe().await;
+        }
+        let began = std::time::Instant::now();
+        let redlock = cold(long_quarantine([server.url()]));
+        until_unhealthy(&redlock, &["quarantine"]).await;
+        let age = state(&redlock, 0).await.age.unwrap();
+        match is_flushed {
+            true => assert!(age <= began.elapsed(), "{age:?}"),
+            false => assert!(age >= SHORT, "{age:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_flush_of_another_database_changes_nothing() {
+    let server = Server::start().await;
+    let url = format!("{}/1", server.url());
+    let builder = || patient(Redlock::builder().masters([&url]).ttl(SHORT));
+    let redlock = connect(builder()).await;
+    let connections = server.client_ids().await;
+    server.run("FLUSHDB").await;
+    let guard = redlock.lock("a").try_once().await.unwrap();
+    assert!(!server.has_closed_one_of(&connections).await);
+    assert!(!is_quarantined(
+        state(&cold(builder()), 0).await.fault.as_ref()
+    ));
+    drop(guard);
+}

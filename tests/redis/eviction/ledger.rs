@@ -1,0 +1,130 @@
+//! What the ledger holds, and servers on which none is possible.
+
+use redquorum::{Redlock, Risk};
+
+use super::*;
+use crate::quarantine::incomplete_info::imitated;
+use crate::quarantine::{SHORT, limited_user};
+use crate::support;
+use crate::support::client::{cold, until_unhealthy, until_warned};
+use crate::support::imitation::Imitation;
+use crate::support::time::SECOND;
+
+async fn members(server: &Server) -> usize {
+    server.ask(&format!("ZCARD {LEDGER}")).await
+}
+
+#[tokio::test]
+async fn a_released_lock_leaves_nothing_and_an_abandoned_one_is_swept() {
+    let server = Server::start_with(&cache("volatile-lru")).await;
+    let redlock = connect(patient(server.builder())).await;
+    for kind in [
+        Kind::Plain,
+        Kind::Fenced,
+        Kind::Shared,
+        Kind::SomeOf,
+        Kind::LockAll,
+    ] {
+        let held = kind.call(&redlock, "a").acquire(LIMIT).await.unwrap();
+        assert!(members(&server).await > 0);
+        held.release().await.unwrap();
+        let call = kind.call(&redlock, "a").ttl(2 * SECOND);
+        std::mem::forget(call.acquire(LIMIT).await.unwrap());
+    }
+    eventually("it is empty", async || members(&server).await == 0).await;
+}
+
+/// Such a client deletes its key without telling the ledger.
+#[tokio::test]
+async fn the_lock_of_another_library_gets_no_copy() {
+    let server = Server::start_with(&cache("volatile-lru")).await;
+    let redlock = connect(patient(server.builder())).await;
+    server.run("SET a theirs NX PX 3600000").await;
+    for kind in [Kind::Plain, Kind::Fenced, Kind::Shared] {
+        assert!(kind.call(&redlock, "a").acquire(Wait::No).await.is_err());
+    }
+    redlock.settled().await;
+    server.run("DEL a").await;
+    redlock
+        .lock("a")
+        .try_once()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_server_that_cannot_evict_gets_no_copies_and_a_plain_set() {
+    for arguments in [
+        &cache("noeviction")[..],
+        &["--maxmemory-policy", "allkeys-lru"],
+    ] {
+        let server = Server::start_with(arguments).await;
+        let redlock = connect(patient(
+            Redlock::builder().masters([server.url()]).ttl(SHORT),
+        ))
+        .await;
+        let before = server.calls(&["zrange", "zadd", "zrem"]).await;
+        let guard = redlock.lock("a").ttl(SHORT).await.unwrap();
+        assert_eq!(server.calls(&["zrange", "zadd", "zrem"]).await, before);
+        assert_eq!(members(&server).await, 1);
+        drop(guard);
+    }
+}
+
+/// A client that finds no stamp on a promoted server must wait for a whole pause.
+#[tokio::test]
+async fn the_stamp_of_a_promoted_server_is_not_evicted() {
+    let (old, server) = tokio::join!(
+        Server::start(),
+        Server::start_with(&["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"])
+    );
+    server.follow(&old).await;
+    server.run("REPLICAOF NO ONE").await;
+    let redlock = cold(patient(Redlock::builder().masters([server.url()])));
+    until_unhealthy(&redlock, &["quarantine"]).await;
+    let stamps = server.keys().await;
+    assert_eq!(stamps.len(), 2);
+    squeeze(&server).await;
+    assert_eq!(server.keys().await, stamps);
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Obstacle {
+    Acl,
+    OtherData,
+    /// A sharded service that refuses different hash tags, even if they have one slot.
+    OtherSlots,
+}
+
+#[tokio::test]
+async fn s21_a_server_without_a_ledger_is_refused_once_it_has_evicted() {
+    for obstacle in [Obstacle::Acl, Obstacle::OtherData, Obstacle::OtherSlots] {
+        let server = Server::start_with(&cache("volatile-lru")).await;
+        server.run(&format!("SET other{LEDGER} theirs")).await;
+        let builder = match obstacle {
+            Obstacle::Acl => support::builder().masters([limited_user(&server, "-zadd").await]),
+            Obstacle::OtherData => server.builder().key_prefix("other"),
+            Obstacle::OtherSlots => {
+                support::builder().masters([imitated(&server, Imitation::SHARDED).await])
+            }
+        };
+        let redlock = connect(patient(builder.clone())).await;
+        until_warned(&redlock, "refuses the ledger").await;
+        redlock.lock("a").await.unwrap().release().await.unwrap();
+
+        server.run("SET cached 1 EX 3600").await;
+        squeeze(&server).await;
+        until_unhealthy(&redlock, &["accept the risk `eviction`"]).await;
+        let error = cold(patient(builder.clone())).lock("a").await.unwrap_err();
+        assert!(error.is_permanent(), "{obstacle:?}: {error}");
+        let accepting = cold(patient(builder).accept_risk(Risk::Eviction));
+        accepting.lock("a").await.unwrap().release().await.unwrap();
+        assert_eq!(
+            server.get(format!("other{LEDGER}")).await.unwrap(),
+            b"theirs"
+        );
+    }
+}
