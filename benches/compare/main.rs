@@ -2,6 +2,7 @@
 //! beside other libraries. Nobody else wants the locks.
 
 mod clients;
+mod evicting;
 mod failing;
 mod healthy;
 mod recovery;
@@ -17,7 +18,7 @@ use redquorum_benches::support::server::Server;
 
 use crate::clients::ALL;
 
-const ROWS: [Row; 11] = [
+const ROWS: [Row; 13] = [
     ("cycle", "one task takes and releases a lock"),
     ("tasks", "so do several, each on a resource of its own"),
     (
@@ -29,6 +30,11 @@ const ROWS: [Row; 11] = [
         "`hold`, a fenced lock and a read lock beside a plain lock, on three masters",
     ),
     ("once", "`once` beside a plain lock, on three masters"),
+    (
+        "evicting",
+        "one master that may evict, beside one that can't",
+    ),
+    ("ledger", "the same master with up to a million markers"),
     (
         "hung",
         "none, one, two and three of five masters are stopped",
@@ -53,6 +59,8 @@ async fn main() -> ExitCode {
         "one-master" => healthy::tasks(1, &[Baseline, Redquorum], &[1, 8, 64, 512], options).await,
         "kinds" => healthy::tasks(3, &[Redquorum, Hold, Fenced, Shared], &[1, 64], options).await,
         "once" => healthy::tasks(3, &[Redquorum, OnceUntilSuccess, Once], &[1, 64], options).await,
+        "evicting" => evicting::rates(options).await,
+        "ledger" => evicting::ledger(options).await,
         "hung" => failing::measure(Server::stop, options).await,
         "killed" => failing::measure(Server::kill, options).await,
         "cancelled" => recovery::cancelled(options).await,

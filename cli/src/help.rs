@@ -53,6 +53,9 @@ Risks, by their names for --accept-risk:
                  twice, or let a lock overwrite your data.
   calendar       The period of --once-per looks like months or a year, as 30d does. Periods
                  don't follow the calendar, so use --once instead.
+  eviction       A master can evict markers, so --once and --once-per are refused. If it can
+                 evict locks unnoticed, every run is refused once it has evicted a key.
+                 Otherwise `run` only warns.
   identity       A master's INFO is forbidden or has no ids, so it may be the same server as
                  another master. A single such master gets only a warning, as does one whose
                  INFO lacks master_replid, or whose address leads to unrelated servers. Accepting
@@ -68,8 +71,7 @@ Risks, by their names for --accept-risk:
   relative-name  The lock's name begins with ./ or ../, so a run that spells the path
                  differently takes another lock.
 
-  `run` warns of these:
-  eviction       A master can evict locks and markers. `status` checks this too.
+  `run` warns of this one:
   persistence    The masters may lose a run's marker in a restart or crash, and the job would
                  then run again.
 

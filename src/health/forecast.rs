@@ -398,6 +398,9 @@ impl MasterStates {
                 ),
             )
         } else if let Some(master) = has(Protection::EvictableLedger) {
+            if self.settings.quarantine == Quarantine::OFF {
+                return (Survives::No, NO_QUARANTINE.into());
+            }
             let detail = format!("if {master} evicts its ledger, that counts as a restart");
             (Survives::Yes, detail)
         } else if has(Protection::Ledger).is_some() {

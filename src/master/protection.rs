@@ -25,7 +25,9 @@ impl Protection {
     pub(crate) fn flaw(self) -> Option<&'static str> {
         Some(match self {
             Self::NoEviction | Self::Ledger => return None,
-            Self::EvictableLedger => "can evict markers and minimum holds, and pause locks",
+            Self::EvictableLedger => {
+                "can evict markers and minimum holds, so jobs that run once are refused by default"
+            }
             Self::EvictableLedgers => "can evict locks unnoticed, because the server is sharded",
             Self::NoLedger => {
                 "can evict locks, and the server refuses the ledger that would protect them"

@@ -13,6 +13,8 @@ pub enum Kind {
     Kill,
     /// So are all masters at once: holders reclaim their locks.
     KillAll,
+    /// A master's database is emptied.
+    Flush,
     /// What follows: it has no vote for a while.
     Quarantine,
     /// A master is stopped, or a container paused, and goes on.
@@ -37,6 +39,8 @@ pub enum Kind {
     Cut,
     /// A master forgets its scripts.
     ScriptFlush,
+    /// A master evicts its keys.
+    Evict,
     /// The clocks of masters go ahead within the drift.
     Clock,
     /// A worker is stopped for longer than its leases live, and goes on.
@@ -53,6 +57,7 @@ impl Kind {
     pub const ALL: &[Self] = &[
         Kind::Kill,
         Kind::KillAll,
+        Kind::Flush,
         Kind::Quarantine,
         Kind::Freeze,
         Kind::Delay,
@@ -65,6 +70,7 @@ impl Kind {
         Kind::HalfOpen,
         Kind::Cut,
         Kind::ScriptFlush,
+        Kind::Evict,
         Kind::Clock,
         Kind::Stop,
         Kind::LogStall,
@@ -85,6 +91,8 @@ impl Kind {
             Kind::Reset => "#e08b8b",
             Kind::HalfOpen => "#e0a458",
             Kind::ScriptFlush => "#2e8b57",
+            Kind::Flush => "#6b4226",
+            Kind::Evict => "#8fbc45",
             Kind::Clock => "#00aacc",
             Kind::LogStall => "#4f7f7f",
             Kind::LogFull => "#a33b5e",
@@ -107,6 +115,8 @@ impl Kind {
             Kind::HalfOpen => "half-open",
             Kind::Cut => "network cut",
             Kind::ScriptFlush => "script flush",
+            Kind::Flush => "data flush",
+            Kind::Evict => "eviction",
             Kind::Clock => "clock ahead",
             Kind::Stop => "worker stopped",
             Kind::Die => "worker killed",

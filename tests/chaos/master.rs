@@ -25,6 +25,9 @@ return 1";
 /// How long the master may take for what needs no fault.
 const PATIENCE: Duration = Duration::from_millis(500);
 
+/// Only [`Master::evict`] makes a master reach its limit.
+const MAXMEMORY: &str = "500mb";
+
 pub enum Master {
     /// A child process, behind a proxy.
     Process { server: Mutex<Server>, proxy: Proxy },
@@ -47,8 +50,10 @@ pub enum Cut {
 }
 
 impl Master {
-    pub async fn process() -> Self {
-        let server = Server::start().await;
+    pub async fn process(evicts: bool) -> Self {
+        let policy = if evicts { "volatile-lru" } else { "noeviction" };
+        let arguments = ["--maxmemory", MAXMEMORY, "--maxmemory-policy", policy];
+        let server = Server::start_with(&arguments).await;
         let proxy = Proxy::in_front_of(server.addr()).await;
         Self::Process {
             server: Mutex::new(server),
@@ -143,6 +148,30 @@ impl Master {
     /// Has it forget its scripts; says whether it did.
     pub async fn flush_scripts(&self) -> bool {
         self.ask(redis::cmd("SCRIPT").arg("FLUSH")).await
+    }
+
+    /// Empties its database.
+    pub async fn flush(&self) {
+        self.ask(&redis::cmd("FLUSHALL")).await;
+    }
+
+    /// Makes it full for one moment; says whether it has evicted a key. No client's command comes
+    /// between those of the pipeline, so none is refused for lack of memory.
+    pub async fn evict(&self) -> bool {
+        let Self::Process { server, .. } = self else {
+            return false;
+        };
+        let server = server.lock().await;
+        let before = server.info("stats", "evicted_keys").await;
+        let mut squeeze = redis::pipe();
+        squeeze.cmd("CONFIG").arg(("SET", "maxmemory", 1));
+        squeeze.cmd("PING").cmd("PING");
+        squeeze.cmd("CONFIG").arg(("SET", "maxmemory", MAXMEMORY));
+        let connection = server.client().get_multiplexed_async_connection().await;
+        let mut connection = connection.expect("no other fault is on");
+        let squeezed = squeeze.exec_async(&mut connection).await;
+        squeezed.expect("no other fault is on");
+        server.info("stats", "evicted_keys").await != before
     }
 
     /// Has its clock go ahead; says whether it did.

@@ -55,6 +55,8 @@ pub struct Nemesis {
 const OF_PROCESSES: &[(Kind, usize)] = &[
     (Kind::Kill, 16),
     (Kind::KillAll, 3),
+    (Kind::Flush, 8),
+    (Kind::Evict, 16),
     (Kind::Freeze, 10),
     (Kind::Delay, 6),
     (Kind::Lag, 3),
@@ -158,6 +160,7 @@ impl Nemesis {
             Kind::Lag => self.lag(under).await,
             Kind::KillAll => self.kill_all(under).await,
             Kind::ScriptFlush => self.flush_scripts(&under.victims).await,
+            Kind::Evict => self.evict(&under.victims).await,
             Kind::LogStall | Kind::LogFull if !self.breaks_logs => {}
             kind @ (Kind::Stop | Kind::Die | Kind::LogStall | Kind::LogFull) => {
                 self.strike_worker(kind, under);
@@ -184,6 +187,7 @@ impl Nemesis {
             let mark = faults.begin(kind, victim);
             match (kind, cut) {
                 (Kind::Kill, _) => master.kill(short).await,
+                (Kind::Flush, _) => master.flush().await,
                 (Kind::Freeze, _) => master.freeze(length).await,
                 (Kind::Cut, _) => master.cut_off(length).await,
                 (Kind::Reset, Some(cut)) => master.disturb(cut, Duration::ZERO).await,
@@ -192,7 +196,7 @@ impl Nemesis {
             }
             drop(mark);
             match kind {
-                Kind::Kill => {
+                Kind::Kill | Kind::Flush => {
                     let _mark = faults.begin(Kind::Quarantine, victim);
                     sleep(max_ttl + ROUNDING + RECONNECTION).await;
                 }
@@ -291,6 +295,16 @@ impl Nemesis {
             let victim = Victim::Master(number);
             if !spared.contains(&victim) && master.flush_scripts().await {
                 drop(self.faults.begin(Kind::ScriptFlush, victim));
+            }
+        }
+    }
+
+    /// Those that may evict are a majority, and all of them do so together.
+    async fn evict(&self, spared: &HashSet<Victim>) {
+        for (number, master) in self.masters.iter().enumerate() {
+            let victim = Victim::Master(number);
+            if !spared.contains(&victim) && master.evict().await {
+                drop(self.faults.begin(Kind::Evict, victim));
             }
         }
     }

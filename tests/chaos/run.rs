@@ -95,7 +95,7 @@ impl Stage {
         let masters = if options.containers {
             containers().await
         } else {
-            processes().await
+            processes(options).await
         };
         let plain = Server::start().await;
         let (sender, news) = mpsc::channel(10_000);
@@ -283,10 +283,12 @@ async fn locks_at(url: &str) -> Vec<String> {
         .collect()
 }
 
-async fn processes() -> Vec<Arc<Master>> {
+/// Three of five may evict, unless a rule is broken: a ledger would put back a key that expires early.
+async fn processes(options: &Options) -> Vec<Arc<Master>> {
     let mut masters = Vec::new();
-    for _ in 0..MASTERS {
-        masters.push(Arc::new(Master::process().await));
+    for number in 0..MASTERS {
+        let evicts = number % 2 == 0 && options.broken.is_none();
+        masters.push(Arc::new(Master::process(evicts).await));
     }
     masters
 }

@@ -129,7 +129,10 @@ impl Picture {
             self.seconds(until)
         );
         // What takes no time is drawn in half the height, over what may be on as well.
-        let at_once = matches!(span.kind, Kind::ScriptFlush | Kind::Clock);
+        let at_once = matches!(
+            span.kind,
+            Kind::ScriptFlush | Kind::Flush | Kind::Evict | Kind::Clock
+        );
         let height = if at_once { LANE / 2.0 } else { LANE };
         self.bar(span.from, until, y, height - 1.0, &style, &title);
         let width = self.x(until) - self.x(span.from);

@@ -21,12 +21,12 @@ const WITHOUT_SUBSCRIBE: [&str; 8] = [
 ];
 
 #[tokio::test]
-async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
+async fn a_server_that_may_evict_markers_or_wakes_nobody_is_told_of_once() {
     let log = Log::of_process();
     let mut proxies = Vec::new();
     let mut servers = Vec::new();
     for policy in ["noeviction", "allkeys-lru", "volatile-ttl"] {
-        let mut options = vec!["--maxmemory-policy", policy];
+        let mut options = vec!["--maxmemory", "1gb", "--maxmemory-policy", policy];
         if policy == "volatile-ttl" {
             options.extend(WITHOUT_SUBSCRIBE);
         }
@@ -46,12 +46,8 @@ async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
         proxies.iter().for_each(Proxy::reset);
     }
     let warnings = log.lines_with("maxmemory-policy");
-    assert_eq!(warnings.len(), 2, "{warnings:?}");
-    for (proxy, policy) in proxies[1..].iter().zip(["allkeys-lru", "volatile-ttl"]) {
-        let of_it = |line: &&String| line.contains(&proxy.addr().to_string());
-        let warning = warnings.iter().find(of_it).unwrap();
-        assert_contains!(warning, policy);
-    }
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert_contains!(warnings[0], "allkeys-lru", &proxies[1].addr().to_string());
     let said = proxies
         .iter()
         .map(|proxy| log.count(proxy.addr(), "by backoff alone"));

@@ -26,7 +26,10 @@ impl Imitation {
     };
     /// With `--cache_mode`.
     pub const DRAGONFLY_CACHE: Self = Self {
-        replaced: &[("maxmemory_policy", "maxmemory_policy:eviction")],
+        replaced: &[
+            ("maxmemory_policy", "maxmemory_policy:eviction"),
+            ("maxmemory", "maxmemory:9"),
+        ],
         ..Self::DRAGONFLY
     };
     pub const GARNET: Self = Self {

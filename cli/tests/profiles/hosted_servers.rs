@@ -74,6 +74,7 @@ macro_rules! profiles {
 profiles! {
     no_config: Profile::NO_CONFIG;
     an_evicting_cache: Profile::CACHE;
+    a_cache_that_evicts_any_key: Profile::ALL_KEYS_CACHE;
     a_sharded_service: Profile::SHARDED;
     a_false_uptime: Profile::REDIS_CLOUD;
     a_distant_server: Profile::DISTANT;
@@ -138,12 +139,14 @@ async fn status_notices_a_selector_that_leaves_out_the_counters() {
 async fn status_names_the_limits_of_what_is_known_of_dragonfly_and_garnet() {
     use support::imitation::Imitation;
     let read_locks = Feature::Lock(support::kind::Kind::Shared);
-    for (imitation, warning, failing) in [
-        (Imitation::DRAGONFLY_CACHE, "can evict locks", None),
+    let jobs = Profile::ALL_KEYS_CACHE.failing();
+    for (imitation, warning, failing, is_accepted) in [
+        (Imitation::DRAGONFLY_CACHE, "--cache_mode", jobs, false),
         (
             Imitation::GARNET,
             "--lua-transaction-mode",
-            Some(read_locks),
+            [read_locks].into(),
+            true,
         ),
     ] {
         let mut site = Site::start(Rented::Behind(imitation), "lock:").await;
@@ -154,7 +157,7 @@ async fn status_names_the_limits_of_what_is_known_of_dragonfly_and_garnet() {
         assert!(status.predicts().iter().eq(&failing), "{status:#?}");
         assert!(status.names(warning), "{status:#?}");
         let ran = site.host.run("redquorum run a -- true").await.gave(0, "");
-        assert_eq!(ran.err.contains(warning), failing.is_none(), "{ran:?}");
+        assert_eq!(ran.err.contains(warning), !is_accepted, "{ran:?}");
     }
 }
 

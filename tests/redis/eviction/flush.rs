@@ -90,6 +90,7 @@ async fn s13_a_first_client_waits_only_if_the_server_was_flushed() {
 #[tokio::test]
 async fn a_flush_of_another_database_changes_nothing() {
     let server = Server::start().await;
+    grow_up(&server).await;
     let url = format!("{}/1", server.url());
     let builder = || patient(Redlock::builder().masters([&url]).ttl(SHORT));
     let redlock = connect(builder()).await;

@@ -128,3 +128,34 @@ async fn s21_a_server_without_a_ledger_is_refused_once_it_has_evicted() {
         );
     }
 }
+
+/// The members are written as the specification describes them, so a change of the format fails here.
+#[tokio::test]
+async fn s29_each_kind_of_stored_copy_is_honoured() {
+    let server = Server::start_with(&cache("volatile-lru")).await;
+    let token = "web-1:0123456789ab0f8fad5bd9cb469fa16570867728950e";
+    let generation = server.info("replication", "master_replid").await.unwrap();
+    // In the year 2100.
+    let (expiry, count) = ("0004102444800000", 4_102_444_799_000_000_u64);
+    for copy in [
+        format!("k4:lockx{token}"),
+        format!("k4:reads{token}"),
+        format!("k18:{{job}}:once:one:runx{token}-kept"),
+        format!("k14:{{fenced}}:fencec{generation} {count}"),
+    ] {
+        let copy = format!("{copy}{expiry}");
+        let mut store = redis::cmd("ZADD");
+        store.arg((LEDGER, 0, &copy, 0, format!("t{expiry}{copy}")));
+        let _: usize = support::inspect::ask(&server.url(), &store).await;
+    }
+    let redlock = connect(patient(server.builder())).await;
+    for name in ["lock", "read"] {
+        assert!(redlock.lock(name).try_once().await.unwrap_err().is_busy());
+    }
+    drop(redlock.lock("read").shared().try_once().await.unwrap());
+    let job = redlock.lock("job").once("one", LONG_TTL);
+    let outcome = job.run(async |_| Ok::<_, redquorum::HoldError>(())).await;
+    assert_eq!(outcome.unwrap(), redquorum::Outcome::AlreadyRan);
+    let fenced = redlock.lock("fenced").fenced().await.unwrap();
+    assert_eq!(fenced.fencing_token(), count + 1);
+}

@@ -203,7 +203,7 @@ async fn an_evicted_lock_is_inspected_and_listed_and_unlocked_for_good() {
     let names = (0..1_100).map(|number| format!("a:{number}"));
     for name in names.chain(["b".into()]) {
         let guard = redlock.lock(name).await.unwrap();
-        guard.detach(DAY).await.unwrap();
+        let _ticket = guard.detach(DAY).await.unwrap();
     }
     squeeze(&fleet[0]).await;
     assert_matches!(redlock.inspect("b").await, Inspection::Held(_));

@@ -99,7 +99,8 @@ async fn s21_data_is_not_removed_as_a_mark() {
 async fn s21_the_mark_of_a_promoted_replica_does_not_replace_data() {
     let server = replica_of(&Server::start().await).await;
     server.run("REPLICAOF NO ONE").await;
-    let mark = key_ending(&server, quarantined(&server), "}:since").await;
+    // The pattern leaves out the ledger.
+    let mark = key_ending(&server, quarantined(&server), "[^-]?}:since").await;
     lock_beside(&server, "", &[&mark], || quarantined(&server)).await;
 }
 

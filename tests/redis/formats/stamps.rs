@@ -28,7 +28,9 @@ async fn each_ends_the_quarantine(
     let refused = cold(builder.clone()).lock(STOCK).try_once().await;
     assert_contains!(refused.unwrap_err(), "quarantine");
     for scene in scenes(name, first_format) {
-        server.wipe().await;
+        // No release has stored a ledger, and a flush would start a quarantine.
+        let stored: Vec<String> = server.ask("KEYS *").await;
+        server.run(&format!("DEL {}", stored.join(" "))).await;
         scene.load_some(server, keys, HOUR).await;
         until_all_vote(&cold(builder.clone())).await;
     }

@@ -70,13 +70,15 @@ async fn the_forecast_of_a_restart_allows_for_the_overlap_and_the_start_of_a_clu
 #[tokio::test]
 async fn memory_pressure_ends_a_lock_only_where_that_is_predicted() {
     for policy in ["noeviction", "volatile-lru", "allkeys-random"] {
-        let server = Server::start_with(&["--maxmemory-policy", policy]).await;
+        let server =
+            Server::start_with(&["--maxmemory", "1gb", "--maxmemory-policy", policy]).await;
         let redlock = connect(server.builder()).await;
         let lock = redlock.lock("a").await.unwrap();
         let forecast = redlock.masters().await.forecast(Incident::MemoryPressure);
         server.run("CONFIG SET maxmemory 1").await;
         let is_kept = lock.extend(20 * SECOND).await.is_ok();
-        assert_eq!(is_kept, policy == "noeviction");
+        // The quarantine is off, so nothing makes up for an evicted ledger.
+        assert_eq!(is_kept, policy != "allkeys-random");
         assert_eq!(is_kept, forecast.survives == Survives::Yes, "{forecast:?}");
     }
 }
@@ -90,10 +92,12 @@ async fn the_forecasts_use_the_settings_of_a_master_that_is_full() {
         for (policy, survives) in [("noeviction", Survives::Yes), ("allkeys-lru", Survives::No)] {
             let set = format!("CONFIG SET maxmemory-policy {policy}");
             fleet[0].run(&set).await;
+            client::until_health(&redlock, |states| {
+                states.forecast(Incident::MemoryPressure).survives == survives
+            })
+            .await;
             let states = redlock.masters().await;
             assert!(!states.masters()[0].votes(), "{states}");
-            let locks = states.forecast(Incident::MemoryPressure);
-            assert_eq!(locks.survives, survives, "{states}");
             let markers = states.marker_forecast(MarkerIncident::Crash);
             assert_eq!(markers.survives, Survives::Yes, "{states}");
             assert!(!markers.detail.contains("known to keep"), "{states}");

@@ -103,7 +103,8 @@ async fn s13_a_stamp_in_the_future_is_kept_and_a_second_one_dates_the_server() {
         redlock
     };
     new_client().await;
-    let [first]: [String; 1] = server.ask("KEYS *:since").await;
+    // The pattern leaves out the ledger.
+    let [first]: [String; 1] = server.ask("KEYS *[^-]?}:since").await;
     let micros = (2 * LONG_TTL).as_micros();
     server.run(&format!("INCRBY {first} {micros}")).await;
     let future = server.get(&first).await;

@@ -42,7 +42,7 @@ async fn s13_a_replica_that_restarts_as_a_master_is_not_taken_for_its_master() {
     let redlock = connect(long_quarantine([proxy.url()])).await;
     fleet[1].follow(&fleet[0]).await;
     eventually("the replica has no mark", async || {
-        fleet[1].keys().await.is_empty()
+        fleet[1].keys().await == [b"{ledger-0}:since"]
     })
     .await;
     fleet[0].kill();

@@ -12,7 +12,7 @@ use super::sentinel;
 use super::server::resp::{self, Reply};
 use super::server::store::{Entry, Value};
 use super::server::thread::ServerThread;
-use super::server::{Call, DAY, Next, Server};
+use super::server::{Call, DAY, Next, Policy, Server};
 use super::world::World;
 use crate::workload::job::is_marker;
 use crate::workload::setting::{ENDPOINT_OVERLAP, Planted, Setting};
@@ -312,12 +312,18 @@ impl Master {
 
     pub(crate) fn evict(&self, world: &World, is_chosen: impl Fn(&[u8]) -> bool) {
         self.server().evict(self.clock(now()), is_chosen);
+        if self.server().options.policy == Policy::AllKeys {
+            world.network().lose_ledger(self.index);
+        }
         self.notify(world);
     }
 
     /// Flushes the database of the locks, or another one.
     pub(crate) fn flush(&self, world: &World, has_locks: bool) {
         self.server().flush(has_locks);
+        if has_locks {
+            world.network().lose_ledger(self.index);
+        }
         self.notify(world);
     }
 

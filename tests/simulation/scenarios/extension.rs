@@ -1,6 +1,5 @@
 //! Extensions and repairs keep a lock (P1), but not after a missed heartbeat (S12).
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
@@ -33,9 +32,7 @@ fn s12_no_repair_extends_a_lock_after_a_missed_heartbeat() {
         let before = sim.lines(&["to m0", "EVAL"]).len();
         sim.run_until(2_900);
         assert_eq!(sim.lines(&["to m0", "EVAL"]).len(), before + 1, "a round");
-        sim.world.masters[2]
-            .server()
-            .replace_keys(BTreeMap::new(), 0);
+        sim.world.masters[2].run("DEL r0");
         sim.world.reset_connections(2);
         sim.run_until(4_500);
         let remaining = remaining.try_recv().unwrap();

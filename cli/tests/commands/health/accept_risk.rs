@@ -4,7 +4,15 @@ use crate::shell::{Host, Ran};
 use crate::support::fleet::Fleet;
 use crate::support::imitation::Imitation;
 
-const CACHE: &[&str] = &["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"];
+/// Masters that get a warning, but no refusal: they have no ledger, and have evicted nothing so far.
+async fn unprotected_caches(count: usize) -> Fleet {
+    let cache = ["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"];
+    let fleet = Fleet::start_with(count, &cache).await;
+    for server in fleet.iter() {
+        server.run("SET {ledger-0}:since other-data").await;
+    }
+    fleet
+}
 
 /// Each risk, with words of its warning.
 const RISKS: [(&str, &str); 3] = [
@@ -23,7 +31,7 @@ fn warnings(ran: &Ran) -> Vec<&'static str> {
 
 #[tokio::test]
 async fn each_warning_names_the_flag_that_hides_it_and_no_other() {
-    let fleet = Fleet::start_with(1, CACHE).await;
+    let fleet = unprotected_caches(1).await;
     let dragonfly = Imitation::DRAGONFLY.in_front_of(fleet[0].addr()).await;
     let host = Host::new(&[format!("redis://{dragonfly}")]);
     let run = async |job: &str, flags: &str| {
@@ -46,7 +54,7 @@ async fn each_warning_names_the_flag_that_hides_it_and_no_other() {
 
 #[tokio::test]
 async fn the_flag_overrides_the_variable_and_that_the_file() {
-    let fleet = Fleet::start_with(1, CACHE).await;
+    let fleet = unprotected_caches(1).await;
     let host = Host::new(&fleet.urls());
     host.write(
         "config.toml",
@@ -80,7 +88,7 @@ async fn the_flag_overrides_the_variable_and_that_the_file() {
 
 #[tokio::test]
 async fn the_sample_of_the_manual_silences_cron_but_not_status_and_suits_the_library() {
-    let fleet = Fleet::start_with(5, CACHE).await;
+    let fleet = unprotected_caches(5).await;
     let host = Host::new(&fleet.urls());
     let mut manual = include_str!("../../../../docs/cli.md").lines();
     let sample = manual.find(|line| line.starts_with("accept-risk")).unwrap();

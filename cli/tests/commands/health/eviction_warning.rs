@@ -1,14 +1,14 @@
-//! When `run` warns of a master that can evict locks.
+//! When `run` warns of a master that can evict keys, and when it refuses one.
 
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
 
-const EVICTS: &str = "maxmemory-policy volatile-lru can evict locks";
+const EVICTS: &str = "maxmemory-policy allkeys-lru can evict markers";
 
-async fn cache(maxmemory: &str) -> (Host, Fleet) {
+async fn cache(policy: &str, maxmemory: &str) -> (Host, Fleet) {
     let options = [
         "--maxmemory-policy",
-        "volatile-lru",
+        policy,
         "--maxmemory",
         maxmemory,
         "--appendonly",
@@ -20,12 +20,11 @@ async fn cache(maxmemory: &str) -> (Host, Fleet) {
 
 #[tokio::test]
 async fn run_warns_once_of_a_master_that_can_evict() {
-    let (host, fleet) = cache("100mb").await;
+    let (host, fleet) = cache("allkeys-lru", "100mb").await;
     for (arguments, warnings) in [
         ("a", 1),
         ("b --shared", 1),
         ("c --verbose", 1),
-        ("d --once-per 350d --quiet", 1),
         ("e --min-hold 1h --quiet", 1),
         ("f --quiet", 0),
         ("g --json", 0),
@@ -51,9 +50,26 @@ async fn run_warns_once_of_a_master_that_can_evict() {
 }
 
 #[tokio::test]
-async fn without_a_memory_limit_only_status_mentions_the_policy() {
-    let (host, _fleet) = cache("0").await;
-    let ran = host.run("redquorum run a --once-per 1d -- true").await;
-    ran.gave(0, "").assert_no_warning();
-    host.run("redquorum status").await.gave(0, EVICTS);
+async fn a_job_that_runs_once_is_refused_where_its_marker_can_be_evicted() {
+    let (host, _fleet) = cache("allkeys-lru", "100mb").await;
+    let run = "redquorum run a --once-per 1d -q";
+    let refused = host.run(&format!("{run} -- echo ran")).await;
+    let refused = refused.gave(69, "volatile-lru").gave(69, "eviction");
+    assert_eq!(refused.out, "");
+    let accepted = format!("{run} --accept-risk eviction -- true");
+    host.run(&accepted).await.gave(0, "").assert_no_warning();
+}
+
+#[tokio::test]
+async fn a_master_that_loses_nothing_gets_no_warning() {
+    for (policy, maxmemory, shown) in [
+        ("allkeys-lru", "0", "evicts nothing"),
+        ("volatile-lru", "100mb", "put back from the ledger"),
+    ] {
+        let (host, _fleet) = cache(policy, maxmemory).await;
+        let ran = host.run("redquorum run a --once-per 1d -- true").await;
+        ran.gave(0, "").assert_no_warning();
+        let status = host.run("redquorum status").await;
+        status.gave(0, shown).without("can evict");
+    }
 }

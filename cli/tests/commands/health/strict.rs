@@ -127,7 +127,10 @@ async fn the_risks_of_a_server_are_accepted_by_name() {
         "no",
     ];
     for (options, risk) in [
-        (&["--maxmemory-policy", "volatile-lru"][..], "eviction"),
+        (
+            &["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"][..],
+            "eviction",
+        ),
         (&renamed_del, "expiry"),
     ] {
         let fleet = Fleet::start_with(1, options).await;

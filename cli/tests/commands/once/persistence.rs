@@ -166,19 +166,39 @@ async fn one_disk_of_three_can_miss_a_run() {
 }
 
 #[tokio::test]
-async fn eviction_takes_markers_whatever_is_on_disk() {
+async fn only_a_policy_that_evicts_the_ledger_takes_markers() {
     let (host, servers) = start([APPEND_ONLY; 3]).await;
-    run_on_all(&host, &servers, "a").await;
-    for (policy, answer) in [("noeviction", "yes"), ("volatile-lru", "no")] {
+    host.write(
+        "config.toml",
+        host.read("config.toml") + "accept-risk = 'eviction'",
+    );
+    for (policy, answer) in [
+        ("noeviction", "yes"),
+        ("volatile-lru", "yes"),
+        ("allkeys-lru", "no"),
+    ] {
         for server in &servers {
-            server
-                .run(&format!("CONFIG SET maxmemory-policy {policy} maxmemory 1"))
-                .await;
-            let is_gone = async || server.get("{job}:once:a:run").await.is_none();
-            eventually("it evicts", async || is_gone().await == (answer == "no")).await;
+            let limit = format!("CONFIG SET maxmemory-policy {policy} maxmemory 1gb");
+            server.run(&limit).await;
+        }
+        run_on_all(&host, &servers, policy).await;
+        for server in &servers {
+            server.run("CONFIG SET maxmemory 1").await;
+            let is_gone = async || {
+                server
+                    .get(format!("{{job}}:once:{policy}:run"))
+                    .await
+                    .is_none()
+            };
+            eventually("it evicts", async || match policy {
+                "noeviction" => !is_gone().await,
+                "volatile-lru" => is_gone().await,
+                _ => server.keys().await.is_empty(),
+            })
+            .await;
             server.run("CONFIG SET maxmemory 1gb").await;
         }
-        assert_eq!(runs(&host, "a").await, answer == "no");
+        assert_eq!(runs(&host, policy).await, answer == "no");
         assert_eq!(forecasts(&host).await["memory_pressure"]["answer"], answer);
     }
 }

@@ -35,6 +35,10 @@ impl Feature {
         matches!(self, Self::Lock(Kind::Fenced | Kind::Election))
     }
 
+    pub fn is_once(self) -> bool {
+        matches!(self, Self::Lock(kind) if kind.is_once())
+    }
+
     /// As the manual lists them.
     pub fn names(features: &BTreeSet<Self>) -> String {
         let name = |feature: &Self| match feature {
@@ -46,6 +50,9 @@ impl Feature {
         match features.len() {
             0 => "nothing".to_owned(),
             count if count == Self::all().count() => "everything".to_owned(),
+            _ if features.iter().all(|feature| feature.is_once()) => {
+                "jobs that run once".to_owned()
+            }
             _ => Vec::from_iter(features.iter().map(name)).join(", "),
         }
     }

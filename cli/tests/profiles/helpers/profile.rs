@@ -39,11 +39,16 @@ impl Profile {
             "",
         ]),
     );
-    pub const CACHE: Self = Self {
-        remedy: "noeviction",
+    pub const CACHE: Self = Self::working(
+        "the server evicts keys that have a TTL",
+        Rented::Arguments(&["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"]),
+    );
+    pub const ALL_KEYS_CACHE: Self = Self {
+        fails: Feature::is_once,
+        remedy: "volatile-lru",
         ..Self::working(
-            "the server evicts keys when it is full",
-            Rented::Arguments(&["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"]),
+            "the server evicts any key",
+            Rented::Arguments(&["--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"]),
         )
     };
     pub const SHARDED: Self = Self::working(

@@ -131,6 +131,11 @@ impl Site {
         for rule in words.filter(|word| word.starts_with(['+', '~'])) {
             self.server.run(&format!("ACL SETUSER app {rule}")).await;
         }
+        if status.names("volatile-lru") {
+            self.server
+                .run("CONFIG SET maxmemory-policy volatile-lru")
+                .await;
+        }
         if status.names("#insecure") {
             self.url += "#insecure";
             self.write_config();
@@ -154,6 +159,7 @@ impl Status {
                 self.names("fenced locks and elections fail")
                     || self.names("fenced locks, elections and")
             }
+            _ if feature.is_once() => self.names("jobs that run once are refused"),
             Feature::Run => self.names("`redquorum run` fail"),
             Feature::Lock(Kind::Shared) => self.names("read locks fail"),
             Feature::List => self.names("listing locks fails"),

@@ -20,7 +20,7 @@ use crate::master::redis::link::Link;
 use crate::master::redis::route::{Dial, Dialled, Discovery, Endpoint, Priority};
 use crate::master::redis::session::capabilities::Capabilities;
 use crate::master::redis::session::{Cause, ConnectionWarnings, Session, ping};
-use crate::master::redis::voter::{Info, LedgerTools, ServerStatus};
+use crate::master::redis::voter::{Info, LedgerFacts, Past, ServerStatus};
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::faults;
 use crate::master::redis::wire::native_compare::{DELEX, DELIFEQ, NativeCompare};
@@ -142,9 +142,10 @@ async fn start_session(
             connection.ask_optional(cmd("CLIENT").arg("ID").take()),
             Info::ask(&connection),
             probe_features(link, &connection),
+            Past::ask(&connection, &link.master_info.eligibility),
         )
     };
-    let (client_id, info, mut found) = dial.step(introduction).await?;
+    let (client_id, info, mut found, past) = dial.step(introduction).await?;
     let first_trip = began.elapsed();
     let substitutes = find_substitutes(&connection, prefix, &found.refused);
     connection.substitutes = dial.step(substitutes).await?;
@@ -156,14 +157,15 @@ async fn start_session(
     let run_id = info.run_id.clone();
     let lost = link.last_connection();
     let address = dial.endpoint.name_in_redirects();
-    let tools = LedgerTools {
+    let facts = LedgerFacts {
+        past,
         runs_scripts: found.capabilities.runs_scripts(),
         reports_flushes: found.capabilities.tracks_keys,
     };
     let admission = async {
         tokio::try_join!(
             ping(&connection),
-            admit(link, &connection, info, asked, &address, tools),
+            admit(link, &connection, info, asked, &address, facts),
             kill_connection(&connection, run_id.as_ref(), lost.as_ref()),
             native_compare(&connection, prefix, &found),
         )
@@ -230,14 +232,14 @@ async fn admit(
     mut info: Info,
     mut asked: Moment,
     address: &str,
-    tools: LedgerTools,
+    facts: LedgerFacts,
 ) -> RedisResult<ServerStatus> {
     let clock = link.master_info.eligibility.clock;
     let max_age = 2 * link.timeouts.connect.max(CONNECT_TIMEOUT);
     loop {
         let admitting = link
             .master_info
-            .admit(connection, info, asked, address, tools);
+            .admit(connection, info, asked, address, facts);
         if let Some(left) = max_age.checked_sub(clock.now().since(asked))
             && let Ok(status) = timeout(left, admitting).await
         {

@@ -328,8 +328,8 @@ impl Session {
         }
     }
 
-    /// The command to send instead if the server refused a script. An acquisition is sent again only
-    /// after `NOSCRIPT`. Releasing or extending twice is harmless (S7).
+    /// The command to send instead if the server refused a script. A plain `SET NX` is never sent
+    /// twice, whatever the error. Releasing or extending twice is harmless (S7).
     pub(crate) fn fallback(
         &self,
         command: &Arc<Command>,
@@ -343,7 +343,10 @@ impl Session {
             let warning = format!("its ACL lacks a permission: {}", protocol::describe(&error));
             self.master_info.log.warn(Topic::Permissions, &warning);
         }
-        if !sends_source && error == ServerError::NoScript && command.action.is_called_by_hash() {
+        let is_plain_set =
+            matches!(command.action, Action::Take(_)) && command.server.ledger.is_none();
+        let is_by_hash = !sends_source && command.action.is_called_by_hash() && !is_plain_set;
+        if is_by_hash && error == ServerError::NoScript {
             self.has_lost_scripts.store(true, Ordering::Relaxed);
             return Some(command.clone());
         }

@@ -29,9 +29,44 @@ pub(super) enum Eviction {
     AllKeys,
 }
 
-/// What a connection can do for the ledger.
+/// Whether a ledger that is missing when it is opened may have existed before.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Past {
+    /// There is none, and the server has neither been flushed nor evicted a key.
+    Untouched,
+    /// There is none, and the server has evicted keys.
+    Evictions,
+    /// There is or was a ledger, or the server has been flushed.
+    #[default]
+    MayHaveExisted,
+}
+
+impl Past {
+    /// The server's statistics are read after the ledger was found missing, so they show any loss
+    /// that can have taken an earlier one. Only then does this take a second round trip.
+    pub(crate) async fn ask(
+        connection: &Connection,
+        eligibility: &Eligibility,
+    ) -> RedisResult<Self> {
+        let read = read_first(&ledger::main_key(&eligibility.key_prefix));
+        if eligibility.quarantine == Quarantine::OFF
+            || !matches!(ask(connection, read).await?, Ok(first) if parse_birth(&first).is_none())
+        {
+            return Ok(Self::MayHaveExisted);
+        }
+        let statistics = Info::ask_statistics(connection).await?;
+        Ok(match (statistics.has_flushed, statistics.has_evicted) {
+            (true, _) => Self::MayHaveExisted,
+            (false, true) => Self::Evictions,
+            (false, false) => Self::Untouched,
+        })
+    }
+}
+
+/// What a handshake has found out before it opens the ledger.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct LedgerTools {
+pub(crate) struct LedgerFacts {
+    pub(crate) past: Past,
     pub(crate) runs_scripts: bool,
     /// The server reports each flush to this connection.
     pub(crate) reports_flushes: bool,
@@ -50,27 +85,35 @@ pub(crate) struct Ledger {
     /// The server has refused a birth for now, as it does while it lacks replicas.
     awaits_birth: bool,
     pub(super) eviction: Eviction,
-    tools: LedgerTools,
+    facts: LedgerFacts,
 }
 
 impl Ledger {
-    /// Reads the ledger, and gives it a birth if it has none. `has_had_one` says whether this
-    /// client has seen a birth on the same server instance.
+    /// Reads the ledger, and gives it a birth if it has none.
     pub(super) async fn open(
         connection: &Connection,
         eligibility: &Eligibility,
-        (eviction, tools): (Eviction, LedgerTools),
-        has_had_one: bool,
+        eviction: Eviction,
+        facts: LedgerFacts,
     ) -> RedisResult<Self> {
         let prefix = &eligibility.key_prefix;
         let mut opened = Self {
             key: ledger::main_key(prefix).into(),
             eviction,
-            tools,
+            facts,
             ..Self::default()
         };
-        let wants_birth = tools.runs_scripts && eligibility.quarantine != Quarantine::OFF;
-        let wants_copies = tools.runs_scripts && eviction != Eviction::Never;
+        let wants_birth = facts.runs_scripts && eligibility.quarantine != Quarantine::OFF;
+        let wants_copies = facts.runs_scripts && eviction != Eviction::Never;
+        let start = match (facts.past, eviction) {
+            (Past::MayHaveExisted, _) | (Past::Evictions, Eviction::AllKeys) => ledger::EMPTIED,
+            _ => ledger::BEGUN,
+        };
+        let begin = || {
+            cmd("EVAL")
+                .arg((&BEGIN_LEDGER.text, 1, &*opened.key, start))
+                .take()
+        };
         let tidy = || {
             cmd("EVAL")
                 .arg((&TIDY_LEDGER.text, 1, &*opened.key, ""))
@@ -79,9 +122,9 @@ impl Ledger {
         // Some sharded services refuse keys of different slots only in scripts.
         let keys = || (key::probe(prefix, 0), key::probe(prefix, 1));
         let two_slots = || cmd("EVAL").arg(("return 1", 2, keys())).take();
-        let (first, tidied, two_slots) = tokio::join!(
+        let (begun, tidied, two_slots) = tokio::join!(
             biased;
-            OptionFuture::from(wants_birth.then(|| ask(connection, opened.read_first()))),
+            OptionFuture::from(wants_birth.then(|| ask(connection, begin()))),
             OptionFuture::from(wants_copies.then(|| ask(connection, tidy()))),
             OptionFuture::from(wants_copies.then(|| ask(connection, two_slots()))),
         );
@@ -96,42 +139,17 @@ impl Ledger {
             let same_slot = cmd("EVAL").arg(("return 1", 2, keys)).take();
             opened.has_copies = ask(connection, same_slot).await? != Err(ServerError::CrossSlot);
         }
-        let Some(Ok(first)) = first.transpose()? else {
-            return Ok(opened);
-        };
-        opened.birth = parse_birth(&first);
-        if opened.birth.is_none() {
-            let begun = opened.begin(connection, has_had_one).await?;
+        if let Some(begun) = begun.transpose()? {
             opened.birth = begun.as_ref().ok().and_then(parse_birth);
             opened.awaits_birth = begun.is_err() && !is_impossible(&begun);
         }
         Ok(opened)
     }
 
-    fn read_first(&self) -> Cmd {
-        cmd("ZRANGE").arg((&*self.key, 0, 0)).take()
-    }
-
-    /// Stores a birth. The server's statistics are read after the ledger was found missing, so they
-    /// show any loss that can have taken an earlier one.
-    async fn begin(&self, connection: &Connection, has_had_one: bool) -> RedisResult<Answer> {
-        let is_emptied = has_had_one || {
-            let statistics = Info::ask_statistics(connection).await?;
-            statistics.has_flushed || statistics.has_evicted && self.eviction == Eviction::AllKeys
-        };
-        let start = if is_emptied {
-            ledger::EMPTIED
-        } else {
-            ledger::BEGUN
-        };
-        let begin = (&BEGIN_LEDGER.text, 1, &*self.key, start);
-        ask(connection, cmd("EVAL").arg(begin).take()).await
-    }
-
     /// Whether the ledger has the same birth as when it was opened, if it had one.
     pub(crate) async fn is_still_there(&self, connection: &Connection) -> RedisResult<bool> {
         Ok(self.birth.is_none()
-            || parse_birth(&connection.ask(self.read_first()).await?) == self.birth)
+            || parse_birth(&connection.ask(read_first(&self.key)).await?) == self.birth)
     }
 
     /// The periodic check, which also removes expired copies. It sends nothing if the server evicts
@@ -142,17 +160,17 @@ impl Ledger {
         eligibility: &Eligibility,
     ) -> RedisResult<bool> {
         let has_birth = self.birth.is_some();
-        let may_miss_flush = has_birth && !self.tools.reports_flushes;
+        let may_miss_flush = has_birth && !self.facts.reports_flushes;
         if !(self.has_copies || self.awaits_birth || may_miss_flush) {
             return Ok(true);
         }
-        let now = Self::open(
-            connection,
-            eligibility,
-            (self.eviction, self.tools),
-            has_birth,
-        )
-        .await?;
+        let mut facts = self.facts;
+        if has_birth {
+            facts.past = Past::MayHaveExisted;
+        } else if self.awaits_birth && facts.past != Past::MayHaveExisted {
+            facts.past = Past::ask(connection, eligibility).await?;
+        }
+        let now = Self::open(connection, eligibility, self.eviction, facts).await?;
         Ok((now.has_copies, now.is_sharded, &now.birth)
             == (self.has_copies, self.is_sharded, &self.birth))
     }
@@ -179,6 +197,10 @@ impl Ledger {
             Eviction::AllKeys => Protection::EvictableLedger,
         }
     }
+}
+
+fn read_first(key: &[u8]) -> Cmd {
+    cmd("ZRANGE").arg((key, 0, 0)).take()
 }
 
 /// A reply, or why the server has refused the command.

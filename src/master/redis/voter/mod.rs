@@ -28,7 +28,7 @@ pub(crate) use self::address_checks::Replicas;
 pub(crate) use self::hazards::CLUSTER_NODE_WARNING;
 pub(crate) use self::info::Info;
 use self::ledger::Ledger;
-pub(crate) use self::ledger::LedgerTools;
+pub(crate) use self::ledger::{LedgerFacts, Past};
 use self::log::MasterLog;
 use self::pause::StoredPause;
 pub(crate) use self::persistence::expiry_warning;
@@ -164,7 +164,7 @@ impl MasterInfo {
         mut info: Info,
         asked: Moment,
         address: &str,
-        mut tools: LedgerTools,
+        mut facts: LedgerFacts,
     ) -> RedisResult<ServerStatus> {
         if info.is_loading {
             let loading = ErrorKind::Server(ServerErrorKind::BusyLoading);
@@ -174,11 +174,13 @@ impl MasterInfo {
         info.is_promoted |= info.hides_promotions;
         let server = info.replication();
         let pause = StoredPause::of(&info, &self.eligibility);
-        tools.runs_scripts &= !info.is_replica && !info.is_sentinel;
-        let has_had_ledger = lock(&self.history).has_seen_ledger(info.instance_id().as_deref());
+        facts.runs_scripts &= !info.is_replica && !info.is_sentinel;
+        if lock(&self.history).has_seen_ledger(info.instance_id().as_deref()) {
+            facts.past = Past::MayHaveExisted;
+        }
         let (ledger, stamp, proof, ()) = tokio::try_join!(
             biased;
-            Ledger::open(connection, &self.eligibility, (info.eviction, tools), has_had_ledger),
+            Ledger::open(connection, &self.eligibility, info.eviction, facts),
             self.sync_stamp(connection, &mut info),
             self.read_proof(connection, &server),
             pause.begin_or_join(connection, &self.eligibility),

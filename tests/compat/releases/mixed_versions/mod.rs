@@ -2,6 +2,7 @@
 //! `programs/client/`.
 
 mod acquire;
+mod eviction;
 mod failover;
 mod fencing;
 mod listing;

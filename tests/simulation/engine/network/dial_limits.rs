@@ -58,6 +58,13 @@ impl Network {
         }
     }
 
+    /// Allows one dial for each connection that is open to this master.
+    pub(crate) fn lose_ledger(&mut self, master: usize) {
+        for id in self.paths.iter().flat_map(|paths| &paths[master].open) {
+            self.connections[*id].has_lost_ledger = true;
+        }
+    }
+
     fn report(&mut self, client: usize, problem: String) {
         if self.redlocks[client] <= 1 {
             self.excess_dial.get_or_insert(problem);
@@ -110,6 +117,7 @@ impl Connection {
         self.in_use_since
             .is_some_and(|pinged| !may_be_connecting(pinged))
             && !self.closed_by_master
+            && !self.has_lost_ledger
             && self.answered_at.is_some_and(|at| now() < at + IDLE)
             && self
                 .unanswered

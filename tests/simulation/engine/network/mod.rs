@@ -162,6 +162,8 @@ struct Connection {
     had_late_handshake: bool,
     /// The client has seen a hang, which is a reason for one such check if there are replicas.
     has_unchecked_hang: bool,
+    /// The server has lost its ledger, so the client replaces this connection.
+    has_lost_ledger: bool,
 }
 
 pub(crate) struct Packet {

@@ -365,7 +365,8 @@ fn s27_an_old_primary_that_has_restarted_proves_nothing() {
         let run_id = old.server().run_id.clone();
         let id = group.server(SIBLING).server().replication.id.clone();
         old.kill(&group.world, false);
-        old.go_on(&group.world, Next::Restarted, Kept::Nothing);
+        // It keeps its ledger, whose loss would give the restart away.
+        old.go_on(&group.world, Next::Restarted, Kept::AllBut(ms(2_000)));
         old.server().replication.id = id;
         if is_hidden {
             old.server().run_id = run_id;
