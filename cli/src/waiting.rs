@@ -17,7 +17,7 @@ use crate::output::Output;
 const HELD_TOKENS_VARIABLE: &str = "REDQUORUM_HELD";
 
 /// The end of the notice that masters are in quarantine.
-const QUARANTINE_REMEDY: &str = "; the quarantine follows a start or failover, and ends by itself; \
+const QUARANTINE_REMEDY: &str = "; the quarantine follows a start, failover or loss of data, and ends by itself; \
     in a test, and only there, pass --no-quarantine";
 
 /// How long `run` waits for the lock before it prints what it is waiting for.

@@ -118,10 +118,10 @@ fn describe_quarantine(report: &RoundReport, rest: Rounded) -> String {
         _ => ("the masters", "are", "they"),
     };
     let fault = Fault::Quarantined { remaining: rest.0 };
-    let state = format!("{fault} after a start or failover");
+    let state = format!("{fault} after a start, failover or loss of data");
     match report.quarantine_note.as_deref() {
         Some(QuarantineNote::WriteRefusal(master, refusal)) => format!(
-            "{refusal} [{master}]; {masters} {are} also in quarantine after a start or failover"
+            "{refusal} [{master}]; {masters} {are} also in quarantine after a start, failover or loss of data"
         ),
         Some(QuarantineNote::LongTtl(setting)) => {
             format!(

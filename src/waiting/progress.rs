@@ -430,7 +430,9 @@ impl RetryState {
                     // The error's own text advises a longer wait, which would mislead here: this
                     // request's wait is long enough. So say only how long the masters may not vote.
                     let rest = Rounded(self.min_time_until_quorum);
-                    format!("a quarantine of at least another {rest}, after a start or failover")
+                    format!(
+                        "a quarantine of at least another {rest}, after a start, failover or loss of data"
+                    )
                 };
                 coordinator.warn(Occurrence {
                     kind: NO_QUORUM,

@@ -34,7 +34,8 @@ async fn an_outage_during_a_quarantine_is_logged() {
     redlock.masters().await;
     let count = |words| log.count(address, words);
     eventually("the quarantine is logged", async || {
-        count("the server has just started or taken over, so it grants no locks for") > 0
+        count("the server has just started, taken over or lost its data, so it grants no locks for")
+            > 0
     })
     .await;
     assert_eq!(count("no vote"), 0);

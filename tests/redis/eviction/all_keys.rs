@@ -4,9 +4,11 @@ use redquorum::{Incident, MarkerIncident, Risk, Survives};
 
 use super::flush::assert_counts_as_restart;
 use super::*;
+use crate::quarantine::long_quarantine;
 use crate::support;
 use crate::support::client::{cold, until_unhealthy};
 use crate::support::fleet::Fleet;
+use crate::support::server::DURABLE;
 use crate::support::shards::{DEFAULTS, Shards};
 
 /// Evicts the ledger with the other keys.
@@ -87,4 +89,16 @@ async fn a_sharded_server_is_refused_once_it_has_evicted() {
     shards.nodes[0].run("SET cached 1 EX 3600").await;
     squeeze(&shards.nodes[0]).await;
     until_unhealthy(&cold(builder), &["because the server is sharded"]).await;
+}
+
+/// The restart resets the count of evictions, so nothing shows that there was a ledger.
+#[tokio::test]
+async fn s13_a_server_that_saves_every_write_has_a_quarantine_nevertheless() {
+    for (policy, votes) in [("volatile-lru", true), ("allkeys-lru", false)] {
+        let server = Server::start_with(&[DURABLE, &cache(policy)].concat()).await;
+        server.mark_data("").await;
+        let redlock = cold(long_quarantine([server.url()]));
+        let granted = redlock.lock("a").try_once().await;
+        assert_eq!(granted.is_ok(), votes, "{policy}: {granted:?}");
+    }
 }

@@ -4,7 +4,7 @@ use redquorum::{Redlock, Risk};
 
 use super::*;
 use crate::quarantine::incomplete_info::imitated;
-use crate::quarantine::{SHORT, limited_user};
+use crate::quarantine::{SHORT, limited_user, short_quarantine};
 use crate::support;
 use crate::support::client::{cold, until_unhealthy, until_warned};
 use crate::support::imitation::Imitation;
@@ -158,4 +158,31 @@ async fn s29_each_kind_of_stored_copy_is_honoured() {
     assert_eq!(outcome.unwrap(), redquorum::Outcome::AlreadyRan);
     let fenced = redlock.lock("fenced").fenced().await.unwrap();
     assert_eq!(fenced.fencing_token(), count + 1);
+}
+
+/// The same happens in a failover to a replica that has no memory limit.
+#[tokio::test]
+async fn s25_copies_count_after_eviction_is_turned_off_until_they_are_unlocked() {
+    let server = Server::start_with(&cache("volatile-lru")).await;
+    let client = async || connect(short_quarantine([server.url()])).await;
+    let runs = async |redlock: &Redlock| {
+        let job = redlock.lock("job").once("one", LONG_TTL);
+        let outcome = job.run(async |_| Ok::<_, redquorum::HoldError>(())).await;
+        outcome.unwrap() == redquorum::Outcome::Ran(())
+    };
+    assert!(runs(&client().await).await);
+    squeeze(&server).await;
+    server.run("CONFIG SET maxmemory 0").await;
+    let redlock = client().await;
+    assert!(!runs(&redlock).await);
+
+    let markers = redlock.markers("job").await.unwrap();
+    redlock.unlock(&markers[0]).await.unwrap();
+    eventually("only the birth is left", async || {
+        members(&server).await == 1
+    })
+    .await;
+    drop(redlock);
+    assert!(runs(&client().await).await);
+    assert_eq!(members(&server).await, 1);
 }

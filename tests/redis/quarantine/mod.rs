@@ -29,7 +29,7 @@ const LONG: Duration = Duration::from_secs(600);
 /// What a promotion at a fixed address adds to the quarantine.
 const OVERLAP: Duration = Duration::from_secs(15);
 
-fn short_quarantine(urls: impl IntoIterator<Item = impl AsRef<str>>) -> Builder {
+pub fn short_quarantine(urls: impl IntoIterator<Item = impl AsRef<str>>) -> Builder {
     let builder = Redlock::builder().masters(urls);
     support::pin_timeout(builder.ttl(SHORT).wait(Wait::Forever))
 }

@@ -256,3 +256,21 @@ fn the_ledger_shrinks_again_after_a_crash() {
     sim.run_until(12_000);
     assert_eq!(members(&sim), 1);
 }
+
+/// The cache evicts a key that nobody has used for a second and a half.
+#[test]
+fn p2_a_cache_that_turns_over_within_seconds_grants_a_lock() {
+    let mut sim = cache(1, Policy::AllKeys);
+    sim.world.masters[0].plant("cached", "value");
+    Loss::Eviction(Policy::AllKeys).strike(&sim);
+    let mut granted = sim.start(0, async |redlock| redlock.lock("a").await.map(drop));
+    let mut uses = 0;
+    for step in 1..=10 {
+        sim.run_until(step * 1_500);
+        let before = std::mem::replace(&mut uses, sim.lines(&["{ledger-0}"]).len());
+        if uses == before {
+            Loss::Eviction(Policy::AllKeys).strike(&sim);
+        }
+    }
+    granted.try_recv().unwrap().unwrap();
+}

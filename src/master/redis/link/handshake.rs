@@ -20,7 +20,7 @@ use crate::master::redis::link::Link;
 use crate::master::redis::route::{Dial, Dialled, Discovery, Endpoint, Priority};
 use crate::master::redis::session::capabilities::Capabilities;
 use crate::master::redis::session::{Cause, ConnectionWarnings, Session, ping};
-use crate::master::redis::voter::{Info, LedgerFacts, Past, ServerStatus};
+use crate::master::redis::voter::{Info, LedgerFacts, ServerStatus};
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::faults;
 use crate::master::redis::wire::native_compare::{DELEX, DELIFEQ, NativeCompare};
@@ -142,10 +142,10 @@ async fn start_session(
             connection.ask_optional(cmd("CLIENT").arg("ID").take()),
             Info::ask(&connection),
             probe_features(link, &connection),
-            Past::ask(&connection, &link.master_info.eligibility),
+            LedgerFacts::default().read(&connection, &link.master_info.eligibility),
         )
     };
-    let (client_id, info, mut found, past) = dial.step(introduction).await?;
+    let (client_id, info, mut found, mut facts) = dial.step(introduction).await?;
     let first_trip = began.elapsed();
     let substitutes = find_substitutes(&connection, prefix, &found.refused);
     connection.substitutes = dial.step(substitutes).await?;
@@ -157,11 +157,8 @@ async fn start_session(
     let run_id = info.run_id.clone();
     let lost = link.last_connection();
     let address = dial.endpoint.name_in_redirects();
-    let facts = LedgerFacts {
-        past,
-        runs_scripts: found.capabilities.runs_scripts(),
-        reports_flushes: found.capabilities.tracks_keys,
-    };
+    facts.runs_scripts = found.capabilities.runs_scripts();
+    facts.reports_flushes = found.capabilities.tracks_keys;
     let admission = async {
         tokio::try_join!(
             ping(&connection),

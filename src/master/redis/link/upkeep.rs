@@ -30,6 +30,7 @@ pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> Cause {
     tokio::select! {
         biased;
         cause = check_server(link, session) => cause,
+        cause = keep_ledger_in_use(link, session) => cause,
         cause = watch_for_failover(link, session) => cause,
         cause = end_limited_pause(link, session) => cause,
         cause = watch_silent_node(link, session) => cause,
@@ -77,6 +78,22 @@ async fn check_server(link: &Link, session: &Session) -> Cause {
             let _ = link.await_reply(probe_writes(session)).await;
         }
     }
+}
+
+/// Reads a ledger that the server can evict, so that it counts as recently used. Otherwise a busy
+/// cache could evict each new ledger before its quarantine is over, and would never grant a lock.
+async fn keep_ledger_in_use(link: &Link, session: &Session) -> Cause {
+    let ledger = &session.status.ledger;
+    while ledger.is_evictable() {
+        sleep(CONFIRM_INTERVAL).await;
+        until_responsive(link).await;
+        // `check_server` deals with errors.
+        let reading = ledger.is_still_there(&session.connection);
+        if let Ok(false) = link.await_reply(reading).await {
+            return Cause::Changed;
+        }
+    }
+    pending().await
 }
 
 /// Waits until a silent connection replies, so that no periodic check is written between an

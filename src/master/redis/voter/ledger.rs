@@ -31,7 +31,7 @@ pub(super) enum Eviction {
 
 /// Whether a ledger that is missing when it is opened may have existed before.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Past {
+pub(super) enum Past {
     /// There is none, and the server has neither been flushed nor evicted a key.
     Untouched,
     /// There is none, and the server has evicted keys.
@@ -41,35 +41,45 @@ pub(crate) enum Past {
     MayHaveExisted,
 }
 
-impl Past {
-    /// The server's statistics are read after the ledger was found missing, so they show any loss
-    /// that can have taken an earlier one. Only then does this take a second round trip.
-    pub(crate) async fn ask(
-        connection: &Connection,
-        eligibility: &Eligibility,
-    ) -> RedisResult<Self> {
-        let read = read_first(&ledger::main_key(&eligibility.key_prefix));
-        if eligibility.quarantine == Quarantine::OFF
-            || !matches!(ask(connection, read).await?, Ok(first) if parse_birth(&first).is_none())
-        {
-            return Ok(Self::MayHaveExisted);
-        }
-        let statistics = Info::ask_statistics(connection).await?;
-        Ok(match (statistics.has_flushed, statistics.has_evicted) {
-            (true, _) => Self::MayHaveExisted,
-            (false, true) => Self::Evictions,
-            (false, false) => Self::Untouched,
-        })
-    }
-}
-
-/// What a handshake has found out before it opens the ledger.
+/// What a connection finds out before it opens the ledger.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LedgerFacts {
-    pub(crate) past: Past,
     pub(crate) runs_scripts: bool,
     /// The server reports each flush to this connection.
     pub(crate) reports_flushes: bool,
+    pub(super) past: Past,
+    /// A server that no longer evicts may have evicted the keys of these copies.
+    has_copies: bool,
+}
+
+impl LedgerFacts {
+    /// The server's statistics are read after the ledger was found missing, so they show any loss
+    /// that can have taken an earlier one. Only then does this take a second round trip.
+    pub(crate) async fn read(
+        mut self,
+        connection: &Connection,
+        eligibility: &Eligibility,
+    ) -> RedisResult<Self> {
+        if eligibility.quarantine == Quarantine::OFF {
+            return Ok(self);
+        }
+        let read = read_start(&ledger::main_key(&eligibility.key_prefix));
+        let Ok(start) = ask(connection, read).await? else {
+            return Ok(self);
+        };
+        let members: Vec<Vec<u8>> = from_redis_value(start.clone()).unwrap_or_default();
+        self.has_copies = members.iter().any(|member| !ledger::is_birth(member));
+        self.past = Past::MayHaveExisted;
+        if parse_birth(&start).is_none() {
+            let statistics = Info::ask_statistics(connection).await?;
+            self.past = match (statistics.has_flushed, statistics.has_evicted) {
+                (true, _) => Past::MayHaveExisted,
+                (false, true) => Past::Evictions,
+                (false, false) => Past::Untouched,
+            };
+        }
+        Ok(self)
+    }
 }
 
 /// What one connection has found of its server's ledger.
@@ -104,7 +114,7 @@ impl Ledger {
             ..Self::default()
         };
         let wants_birth = facts.runs_scripts && eligibility.quarantine != Quarantine::OFF;
-        let wants_copies = facts.runs_scripts && eviction != Eviction::Never;
+        let wants_copies = facts.runs_scripts && (eviction != Eviction::Never || facts.has_copies);
         let start = match (facts.past, eviction) {
             (Past::MayHaveExisted, _) | (Past::Evictions, Eviction::AllKeys) => ledger::EMPTIED,
             _ => ledger::BEGUN,
@@ -146,10 +156,15 @@ impl Ledger {
         Ok(opened)
     }
 
+    /// Whether the server would evict the birth if nobody used it for a while.
+    pub(crate) fn is_evictable(&self) -> bool {
+        self.eviction == Eviction::AllKeys && self.birth.is_some()
+    }
+
     /// Whether the ledger has the same birth as when it was opened, if it had one.
     pub(crate) async fn is_still_there(&self, connection: &Connection) -> RedisResult<bool> {
         Ok(self.birth.is_none()
-            || parse_birth(&connection.ask(read_first(&self.key)).await?) == self.birth)
+            || parse_birth(&connection.ask(read_start(&self.key)).await?) == self.birth)
     }
 
     /// The periodic check, which also removes expired copies. It sends nothing if the server evicts
@@ -165,10 +180,11 @@ impl Ledger {
             return Ok(true);
         }
         let mut facts = self.facts;
-        if has_birth {
+        if self.awaits_birth || self.has_copies && self.eviction == Eviction::Never {
+            facts = facts.read(connection, eligibility).await?;
+        }
+        if has_birth || self.facts.past == Past::MayHaveExisted {
             facts.past = Past::MayHaveExisted;
-        } else if self.awaits_birth && facts.past != Past::MayHaveExisted {
-            facts.past = Past::ask(connection, eligibility).await?;
         }
         let now = Self::open(connection, eligibility, self.eviction, facts).await?;
         Ok((now.has_copies, now.is_sharded, &now.birth)
@@ -199,8 +215,9 @@ impl Ledger {
     }
 }
 
-fn read_first(key: &[u8]) -> Cmd {
-    cmd("ZRANGE").arg((key, 0, 0)).take()
+/// Reads the birth, and the first copy.
+fn read_start(key: &[u8]) -> Cmd {
+    cmd("ZRANGE").arg((key, 0, 1)).take()
 }
 
 /// A reply, or why the server has refused the command.

@@ -166,7 +166,7 @@ impl VoteLog<'_> {
                 WARN,
                 target: TARGET,
                 master = text(master),
-                "the server has just started or taken over, so it grants no locks for {}; in a test, and only there, add ?restart_quarantine=false to its URL, or with `redis_clients` call `restart_quarantine(false)`",
+                "the server has just started, taken over or lost its data, so it grants no locks for {}; in a test, and only there, add ?restart_quarantine=false to its URL, or with `redis_clients` call `restart_quarantine(false)`",
                 Rounded(remaining)
             ),
             // Log the quarantine, or the outage would seem to go on. Masters that fail together

@@ -27,8 +27,8 @@ use self::address_checks::AddressChecks;
 pub(crate) use self::address_checks::Replicas;
 pub(crate) use self::hazards::CLUSTER_NODE_WARNING;
 pub(crate) use self::info::Info;
-use self::ledger::Ledger;
-pub(crate) use self::ledger::{LedgerFacts, Past};
+pub(crate) use self::ledger::LedgerFacts;
+use self::ledger::{Eviction, Ledger, Past};
 use self::log::MasterLog;
 use self::pause::StoredPause;
 pub(crate) use self::persistence::expiry_warning;
@@ -319,7 +319,9 @@ impl MasterInfo {
         if info.is_dated_by_stamp() {
             return stamp::date_server(connection, prefix, &name, time, info.eviction).await;
         }
-        if info.has_no_repl_backlog && syncs_always(connection).await? {
+        // A restart resets the statistics, which are the only sign of an evicted ledger.
+        let may_be_durable = info.has_no_repl_backlog && info.eviction != Eviction::AllKeys;
+        if may_be_durable && syncs_always(connection).await? {
             let start = time.saturating_sub(info.uptime.unwrap_or_default());
             let since = stamp::store_if_absent(
                 connection,
