@@ -36,6 +36,7 @@ ledger_forms! {
     READS_PERMITS: => "restore_keys(2, #KEYS - 1) return script()";
     READS_ALL: => "restore_keys(1, #KEYS) return script()";
     SETS_TOKEN: "ledger/sweep", "ledger/record", "ledger/lock" => "return change_lock(script, ARGV[1])";
+    DELETES_TOKEN: "ledger/sweep", "ledger/record", "ledger/release" => "return release_lock(script)";
     SWAPS_TOKEN: "ledger/sweep", "ledger/record", "ledger/lock" => "return change_lock(script, ARGV[2])";
     SETS_COUNT: "ledger/sweep", "ledger/record", "ledger/lock", "ledger/fenced" => "return change_fenced(script)";
     SETS_SHARE: "ledger/sweep", "ledger/record", "ledger/share" => "return change_share(script)";
@@ -56,11 +57,11 @@ scripts! {
     RAISE: "raise" => SETS_COUNT;
     EXTEND: "extend" => SETS_TOKEN;
     EXTEND_SHARED: "format/base", "format/lock", "shared/clock", "shared/extend", "shared/share" => SETS_SHARE;
-    RELEASE: "release" => SETS_TOKEN;
-    RELEASE_AND_WAKE: "format/base", "format/queue", "wake", "release_and_wake" => SETS_TOKEN;
+    RELEASE: "release" => DELETES_TOKEN;
+    RELEASE_AND_WAKE: "format/base", "format/queue", "wake", "release_and_wake" => DELETES_TOKEN;
     RELEASE_SHARED: "format/base", "format/lock", "format/queue", "wake", "shared/release" => SETS_SHARE;
     KEEP_SHARED: "format/base", "format/lock", "shared/clock", "shared/keep" => SETS_SHARE;
-    RELEASE_PERMIT: "format/base", "format/queue", "wake", "permit/offer", "permit/release" => SETS_TOKEN;
+    RELEASE_PERMIT: "format/base", "format/queue", "wake", "permit/offer", "permit/release" => DELETES_TOKEN;
     BATCH: "batch";
     TAKE_EACH_FENCED: "each/begin", "take_fenced", "each/end";
     TAKE_EACH_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "each/begin", "shared/take", "shared/share", "each/end";
@@ -71,7 +72,7 @@ scripts! {
     READ: "format/base", "format/lock", "format/queue", "read" => READS_ALL;
     SWAP: "swap" => SWAPS_TOKEN;
     SET_MARKER: "format/base", "set_marker" => SETS_TOKEN;
-    SET: "ledger/set" => SETS_TOKEN;
+    SET: "ledger/base", "ledger/restore", "ledger/sweep", "ledger/record", "ledger/set";
     GET: "ledger/base", "ledger/get";
     BEGIN_LEDGER: "ledger/begin";
     TIDY_LEDGER: "ledger/base", "ledger/sweep", "ledger/tidy";
@@ -98,7 +99,7 @@ pub(crate) fn for_command(command: &Command) -> Option<&'static LuaScript> {
     match (without_ledger(command), command.action) {
         (script, _) if command.server.ledger.is_none() => script,
         (Some(script), _) => Some(script.with_ledger()),
-        (None, Action::Take(_) | Action::Restore(_)) => Some(SET.with_ledger()),
+        (None, Action::Take(_) | Action::Restore(_)) => Some(&SET),
         (None, Action::Check | Action::ReadMarker) => Some(&GET),
         (None, _) => None,
     }

@@ -1,14 +1,12 @@
 -- Runs a script that may change the exclusive lock or the marker KEYS[1], and updates its copy. If
--- the script succeeds, it leaves `value` there or deletes the key. Any other value gets no copy,
--- because its owner may not know the ledger, and its release would then look like an eviction.
+-- the script succeeds, it leaves `value` there. Any other value gets no copy, because its owner
+-- may not know the ledger, and its release would then look like an eviction.
 local function change_lock(script, value)
   local key, stem = KEYS[1], stem_of(KEYS[1])
   local before, known = restore(key)
   local reply = script()
   local left = redis.call('PTTL', key)
-  if left == -2 and before ~= -2 then
-    forget(known or find(stem))
-  elseif left >= 0 and redis.pcall('GET', key) == value then
+  if left >= 0 and redis.pcall('GET', key) == value then
     local copies, start = known or find(stem), stem .. 'x' .. value
     -- Without a write, an extension works on a new primary that still lacks its replicas.
     if left > before or string.sub(copies[1] or '', 1, -17) ~= start then
