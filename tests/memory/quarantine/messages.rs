@@ -104,8 +104,9 @@ async fn an_ordinary_quarantine_is_explained_and_blames_no_setting() {
         let error = builder.build().unwrap().lock("a").try_once().await;
         assert_eq!(
             error.unwrap_err().to_string(),
-            "can't lock \"a\": the server is in quarantine for another 10 s after a start or \
-             failover, because it may have forgotten locks; try again then, or use a longer wait"
+            "can't lock \"a\": the server is in quarantine for another 10 s after a start, \
+             failover or loss of data, because it may have forgotten locks; try again then, or use \
+             a longer wait"
         );
     }
 }

@@ -4,7 +4,7 @@ use redquorum::{Incident, MarkerIncident, Risk, Survives};
 
 use super::flush::assert_counts_as_restart;
 use super::*;
-use crate::quarantine::long_quarantine;
+use crate::quarantine::{long_quarantine, short_quarantine};
 use crate::support;
 use crate::support::client::{cold, until_unhealthy};
 use crate::support::fleet::Fleet;
@@ -57,13 +57,14 @@ async fn s25_jobs_are_refused_unless_the_risk_is_accepted() {
         let run = kind.call(&accepting, &name).acquire(LIMIT).await.unwrap();
         run.release().await.unwrap();
     }
-    let states = redlock.masters().await;
-    assert_eq!(
-        states.forecast(Incident::MemoryPressure).survives,
-        Survives::Yes
-    );
-    let markers = states.marker_forecast(MarkerIncident::MemoryPressure);
-    assert_eq!(markers.survives, Survives::No);
+    let careful = connect(short_quarantine(fleet.urls())).await;
+    for (client, survives) in [(careful, Survives::Yes), (redlock, Survives::No)] {
+        let states = client.masters().await;
+        let locks = states.forecast(Incident::MemoryPressure);
+        assert_eq!(locks.survives, survives, "{states}");
+        let markers = states.marker_forecast(MarkerIncident::MemoryPressure);
+        assert_eq!(markers.survives, Survives::No);
+    }
 }
 
 #[tokio::test]

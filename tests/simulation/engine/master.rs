@@ -10,6 +10,7 @@ use super::clock::{ms, now};
 use super::network::{Flaw, Health, Packet, Payload};
 use super::sentinel;
 use super::server::resp::{self, Reply};
+use super::server::sorted_set::SortedSet;
 use super::server::store::{Entry, Value};
 use super::server::thread::ServerThread;
 use super::server::{Call, DAY, Next, Policy, Server};
@@ -76,11 +77,18 @@ impl Master {
     pub(crate) fn new(index: usize, setting: &Setting) -> Self {
         let skew = setting.skews[index];
         let started = skew.read(Duration::ZERO) - DAY;
-        let server = Server::new(
+        let mut server = Server::new(
             setting.options(index),
             run_id(index, Duration::ZERO),
             started,
         );
+        // Earlier clients have used it. After a restart, a client finds no ledger.
+        let mut ledger = SortedSet::default();
+        ledger.add(format!("begun:{started}000").as_bytes(), 0);
+        let (value, expires) = (Value::Set(ledger), None);
+        server
+            .store
+            .set(b"{ledger-0}:since", Entry { value, expires });
         Self {
             index,
             skew: Cell::new(skew),

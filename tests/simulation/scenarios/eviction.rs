@@ -173,6 +173,7 @@ fn p2_a_full_cache_grants_a_free_lock_at_once_apart_from_one_first_quarantine() 
             sim.world.masters[0].plant("cached", "value");
             sim.world.masters[0].evict(&sim.world, |key| key == b"cached");
         };
+        sim.world.masters[0].run("DEL {ledger-0}:since");
         turn_over(&sim);
         let first = time_for_free_lock(&mut sim, 0, 0);
         assert_eq!(

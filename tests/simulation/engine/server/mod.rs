@@ -6,7 +6,7 @@ mod keys;
 mod lua;
 mod replication;
 pub(crate) mod resp;
-mod sorted_set;
+pub(crate) mod sorted_set;
 pub(crate) mod store;
 pub(crate) mod thread;
 

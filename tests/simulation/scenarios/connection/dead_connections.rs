@@ -70,8 +70,6 @@ fn p2_a_single_attempt_replaces_dead_connections_within_the_master_timeout() {
         let sim = Simulation::with_timeout(3, Some(1_000));
         for (master, delay) in each_way.into_iter().enumerate() {
             sim.world.delay(0, master, ms(delay));
-            // On an unused server, the first connection takes a round trip more, and would be too late.
-            sim.world.masters[master].run("ZADD {ledger-0}:since 0 begun:1");
         }
         assert_is_granted(sim, spared, Kind::Plain, 10_000, &format!("{each_way:?}"));
     }

@@ -121,9 +121,7 @@ fn p3_a_dead_clients_key_on_the_queues_master_starves_nobody_of_the_only_permit(
             pause: ms(20),
             ..beside(Load::OneOf, &[sickness])
         };
-        // With most seeds, one request waits for the attempt that is made every 2 s.
-        assert_waits_at_most(2_500, &plan, &[1933]);
-        assert_waits_at_most(1_000, &plan, &[1934]);
+        assert_waits_at_most(2_000, &plan, &[1933]);
     }
 }
 
