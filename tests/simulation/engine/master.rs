@@ -11,7 +11,7 @@ use super::network::{Flaw, Health, Packet, Payload};
 use super::sentinel;
 use super::server::resp::{self, Reply};
 use super::server::sorted_set::SortedSet;
-use super::server::store::{Entry, Value};
+use super::server::store::{Entry, LEDGER, Value};
 use super::server::thread::ServerThread;
 use super::server::{Call, DAY, Next, Policy, Server};
 use super::world::World;
@@ -86,9 +86,7 @@ impl Master {
         let mut ledger = SortedSet::default();
         ledger.add(format!("begun:{started}000").as_bytes(), 0);
         let (value, expires) = (Value::Set(ledger), None);
-        server
-            .store
-            .set(b"{ledger-0}:since", Entry { value, expires });
+        server.store.set(LEDGER, Entry { value, expires });
         Self {
             index,
             skew: Cell::new(skew),

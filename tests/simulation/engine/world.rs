@@ -74,6 +74,8 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(setting: Setting, logs: bool) -> Rc<Self> {
+        // The masters record when they have got their first keys.
+        super::clock::set(Duration::ZERO);
         Rc::new(Self {
             network: Arc::new(Mutex::new(Network::new(&setting))),
             masters: (0..setting.masters)

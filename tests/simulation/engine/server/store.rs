@@ -7,6 +7,8 @@ use std::time::Duration;
 use super::sorted_set::SortedSet;
 use crate::engine::timeline::Timeline;
 
+pub(crate) const LEDGER: &[u8] = b"{ledger-0}:since";
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {
     pub(crate) value: Value,
@@ -119,8 +121,10 @@ impl Store {
             .collect()
     }
 
+    /// Keeps only the keys that a scenario has planted before the start.
     pub(crate) fn clear(&mut self) {
         self.go_back_to(Duration::ZERO);
+        self.remove(LEDGER);
     }
 
     /// Goes back to what there was at this time of the simulation: the tail is lost.
