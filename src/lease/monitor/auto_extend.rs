@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::sleep;
+
 use crate::coordinator::Masters;
 use crate::coordinator::watches::Watcher;
 use crate::core::{MasterSet, Moment, Renewal, Terms};
@@ -11,7 +13,10 @@ use crate::error::ExtendError;
 use crate::lease::LeaseState;
 use crate::lease::extend::{background_timeout, extend, extend_in_parallel};
 use crate::runtime::random;
-use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE};
+use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE, SHORT_TIMEOUT};
+
+/// How many extensions may follow each other without a pause, while an earlier one waits.
+const PROMPT_TRIES: u32 = 3;
 
 /// The timing of one lock's extensions.
 pub(super) struct ExtensionTiming {
@@ -112,17 +117,24 @@ impl ExtensionTiming {
         // in parallel, to use that chance.
         let mut consumed_suspects = MasterSet::EMPTY;
         let second_extension = async {
+            let mut tries: u32 = 0;
             loop {
                 lease.schedule.until_suspect_added().await;
                 let suspects = lease.schedule.take_suspects();
                 consumed_suspects = consumed_suspects.union(suspects);
                 let repairable =
                     lease.with_record(|record, now| record.repairable(&**masters, now));
-                if !suspects.intersection(repairable).is_empty()
-                    && self.due_in(lease).is_some()
-                    && Box::pin(extend_in_parallel(lease, masters, self.terms)).await
-                {
+                if suspects.intersection(repairable).is_empty() || self.due_in(lease).is_none() {
+                    continue;
+                }
+                if Box::pin(extend_in_parallel(lease, masters, self.terms)).await {
                     return Ok(lease.remaining());
+                }
+                // A full master may evict the key as soon as it is back, and so report a change
+                // after each try.
+                tries += 1;
+                if tries > PROMPT_TRIES {
+                    Box::pin(sleep(SHORT_TIMEOUT)).await;
                 }
             }
         };

@@ -272,7 +272,7 @@ type Words = Vec<Vec<u8>>;
 fn without_ledger(mut words: Words) -> Words {
     let script = words.get(1).filter(|_| words[0] == b"EVAL");
     let script = script.map_or(Cow::Borrowed(""), |script| String::from_utf8_lossy(script));
-    let is_set = script.contains("local function script()\nreturn redis.call('SET'");
+    let is_set = script.contains("local reply = redis.call('SET', KEYS[1], ARGV[1], 'NX'");
     let is_get = script.ends_with("return value");
     if script.ends_with("return birth") || script.contains("'ZADD', ledger, 'XX'") {
         return vec![b"LEDGER".to_vec(), words.swap_remove(3)];

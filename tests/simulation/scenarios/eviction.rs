@@ -27,7 +27,9 @@ fn cache(masters: usize, policy: Policy) -> Simulation {
 /// All promises of the random seeds hold as if nothing were evicted.
 #[test]
 fn s29_the_first_seeds_are_sound_on_masters_that_keep_evicting() {
-    let seeds = (0..12).chain(FIRST_SEED..FIRST_SEED + 4);
+    // A key is evicted whenever it is put back, while its extension lacks a quorum.
+    let restless = [39, 141];
+    let seeds = (0..12).chain(restless).chain(FIRST_SEED..FIRST_SEED + 4);
     Campaign::on_all_cores(seeds.map(|seed| EVICTING + seed)).assert_sound();
 }
 
