@@ -13,10 +13,14 @@ use crate::error::ExtendError;
 use crate::lease::LeaseState;
 use crate::lease::extend::{background_timeout, extend, extend_in_parallel};
 use crate::runtime::random;
-use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE, SHORT_TIMEOUT};
+use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
-/// How many extensions may follow each other without a pause, while an earlier one waits.
-const PROMPT_TRIES: u32 = 3;
+/// How many reports of a changed key may each prompt a further try of one extension, before such
+/// tries are paced. A full master may evict the key, and report that, each time that it is put back.
+const PROMPT_TRIES: u32 = 8;
+
+/// The pause between the paced tries.
+const PACE: Duration = Duration::from_millis(100);
 
 /// The timing of one lock's extensions.
 pub(super) struct ExtensionTiming {
@@ -24,6 +28,8 @@ pub(super) struct ExtensionTiming {
     terms: Terms,
     /// When to retry an extension that got no verdict, because too few masters answered.
     retry_at: Option<Moment>,
+    /// How many tries reports have prompted since the last successful extension.
+    prompted_tries: u32,
     /// Each extension is sent a little early, at a multiple of [`EXTENSION_GRID`], so that the
     /// extensions of many locks share one batch of commands.
     aligns_to_batches: bool,
@@ -37,6 +43,7 @@ impl ExtensionTiming {
         Self {
             terms,
             retry_at: None,
+            prompted_tries: 0,
             aligns_to_batches: batches_extensions
                 && Renewal::new(terms).period() >= 10 * EXTENSION_GRID,
         }
@@ -75,8 +82,12 @@ impl ExtensionTiming {
     /// Brings a pending retry forward. Call this when a master has reconnected or reported a change
     /// of the key, because the extension may succeed now.
     pub(super) fn retry_soon(&mut self, now: Moment) {
-        let soon = now.after(REPAIR_PAUSE);
-        self.retry_at = self.retry_at.map(|retry_at| retry_at.min(soon));
+        let is_paced = self.prompted_tries >= PROMPT_TRIES;
+        let soon = now.after(if is_paced { PACE } else { REPAIR_PAUSE });
+        if self.retry_at.is_some_and(|retry_at| soon < retry_at) {
+            self.retry_at = Some(soon);
+            self.prompted_tries += 1;
+        }
     }
 
     /// Whether an extension may be sent before it is due. The answer is no if extensions are not
@@ -116,8 +127,8 @@ impl ExtensionTiming {
         // schedule reports such a master as a *suspect*. `second_extension` then extends the lease
         // in parallel, to use that chance.
         let mut consumed_suspects = MasterSet::EMPTY;
+        let mut tries = self.prompted_tries;
         let second_extension = async {
-            let mut tries: u32 = 0;
             loop {
                 lease.schedule.until_suspect_added().await;
                 let suspects = lease.schedule.take_suspects();
@@ -130,11 +141,9 @@ impl ExtensionTiming {
                 if Box::pin(extend_in_parallel(lease, masters, self.terms)).await {
                     return Ok(lease.remaining());
                 }
-                // A full master may evict the key as soon as it is back, and so report a change
-                // after each try.
                 tries += 1;
-                if tries > PROMPT_TRIES {
-                    Box::pin(sleep(SHORT_TIMEOUT)).await;
+                if tries >= PROMPT_TRIES {
+                    Box::pin(sleep(PACE)).await;
                 }
             }
         };
@@ -143,6 +152,7 @@ impl ExtensionTiming {
             extended = extend(lease, masters, self.terms, background_timeout(lease, masters)) => extended,
             extended = second_extension => extended,
         };
+        self.prompted_tries = if extended.is_ok() { 0 } else { tries };
         // `second_extension` has taken these masters off the list of those that may have lost the
         // key. Put them back, because the monitor has yet to check the key on them.
         if !consumed_suspects.is_empty() {

@@ -28,8 +28,13 @@ fn cache(masters: usize, policy: Policy) -> Simulation {
 #[test]
 fn s29_the_first_seeds_are_sound_on_masters_that_keep_evicting() {
     // A key is evicted whenever it is put back, while its extension lacks a quorum.
-    let restless = [39, 141];
-    let seeds = (0..12).chain(restless).chain(FIRST_SEED..FIRST_SEED + 4);
+    let restless = [39, 141, 453];
+    // A key is evicted, and released in the last millisecond of its life.
+    let last_moment = [410];
+    let seeds = (0..12)
+        .chain(restless)
+        .chain(last_moment)
+        .chain(FIRST_SEED..FIRST_SEED + 4);
     Campaign::on_all_cores(seeds.map(|seed| EVICTING + seed)).assert_sound();
 }
 

@@ -6,7 +6,7 @@ if not value then
   local stem = stem_of(KEYS[1])
   for _, copy in ipairs(find(stem)) do
     local kind, kept, ends = parse(copy, stem)
-    value = kind == 'x' and ends > math.floor(micros() / 1000) and kept or value
+    value = kind == 'x' and ends >= math.floor(micros() / 1000) and kept or value
   end
 end
 return value

@@ -17,7 +17,7 @@ local function restore(key)
     local kind, value, ends = parse(copy, stem)
     local life = ends - math.floor(now / 1000)
     local generation, count = string.match(kind == 'c' and value or '', '^(.*) (%d+)$')
-    if life > 0 and (not count or tonumber(count) > now) then
+    if life >= 0 and (not count or tonumber(count) > now) then
       allow_writes()
       if kind == 'x' then
         redis.call('SET', key, value)
@@ -26,7 +26,7 @@ local function restore(key)
       else
         redis.call('HINCRBY', key, generation, count)
       end
-      left = math.max(left, life)
+      left = math.max(left, life, 1)
       redis.call('PEXPIRE', key, string.format('%.0f', left))
     end
   end
