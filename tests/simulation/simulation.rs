@@ -10,6 +10,7 @@
 //! ```sh
 //! make simulate SEEDS=10000               # FROM=… sets the first seed
 //! make simulate SEEDS=1000 FROM=1000000   # failovers
+//! make simulate FROM=1000000000000        # masters that keep evicting keys
 //! make simulate SEED=123                  # the full log of one seed
 //! ```
 //!

@@ -69,7 +69,7 @@ impl Campaign {
         });
         self.worked += busy() - began;
         self.runs += 1;
-        self.failovers += u64::from(failover::has_seed(seed));
+        self.failovers += u64::from(failover::has_seed(seed % runner::EVICTING));
         self.simulated += outcome.simulated;
         self.coverage.add(&outcome.coverage);
         if let Some(broken) = &outcome.broken {
