@@ -26,7 +26,8 @@ impl Protection {
         Some(match self {
             Self::NoEviction | Self::Ledger => return None,
             Self::EvictableLedger => {
-                "can evict markers and minimum holds, so jobs that run once are refused by default"
+                "can evict markers and minimum holds, and pause locks; jobs that run once are \
+                 refused by default"
             }
             Self::EvictableLedgers => "can evict locks unnoticed, because the server is sharded",
             Self::NoLedger => {
