@@ -148,9 +148,10 @@ impl Builder {
     /// their [wait](Self::wait). Meanwhile holders *reclaim* their locks, by putting their keys
     /// back: see the [runbook](crate::guide::runbook#a-single-server).
     ///
-    /// The quarantine also applies to another server that takes over a master's address, and to a
-    /// promoted replica, however long these servers have been up. A restart is exempt if no data
-    /// can be lost: with `appendonly yes`, `appendfsync always` and no replicas.
+    /// The quarantine also applies to another server that takes over a master's address, to a
+    /// promoted replica, and after `FLUSHALL` or `FLUSHDB`, however long these servers have been
+    /// up. A restart is exempt if no data can be lost: with `appendonly yes`, `appendfsync always`,
+    /// no replicas and no `allkeys-*` [eviction policy](crate::guide::operations#eviction).
     ///
     /// Without the quarantine, **two clients can hold one lock** for up to a TTL if a master loses
     /// its data while the lock is held, as in a crash. Turn the quarantine off only if the masters
@@ -185,8 +186,8 @@ impl Builder {
     /// - With TLS behind a proxy, clients retry less often during an outage. They can take 7 s to
     ///   reconnect after a restart, or 9 s after a long outage.
     /// - On a server with a [false uptime](crate::guide::servers#servers-with-a-false-uptime), the
-    ///   first client waits for one quarantine, and `FLUSHDB` starts another. If the server shows
-    ///   no id at all, every connection waits.
+    ///   first client waits for one quarantine. If the server shows no id at all, every connection
+    ///   waits.
     /// - A holder can't put its key back on a master where the key has a value that another library
     ///   may have written. Without the quarantine, no lock is reclaimed.
     ///

@@ -92,7 +92,7 @@ impl Builder {
     /// - Clients store the start and end of the pause in keys that end in `}:since`. If a client's
     ///   ACL forbids them, the limit has no effect in that client, and the client logs a warning.
     /// - Until a server has run for a request's TTL, the first client with a limit waits through
-    ///   the whole limit. So does the next client to start after a `FLUSHDB`.
+    ///   the whole limit. So do all clients after a `FLUSHDB`.
     /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less
     ///   than the limit.
     /// - A new server may have forgotten a [minimum hold](crate::Request::min_hold), or the key

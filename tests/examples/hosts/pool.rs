@@ -100,14 +100,14 @@ async fn in_development_the_first_attempt_gets_the_lock() {
 
 #[tokio::test]
 #[ignore = "make test-hosts"]
-async fn flushdb_stops_the_holder_and_starts_no_pause() {
+async fn a_holder_keeps_its_lock_through_flushdb() {
     let server = Server::start().await;
     let holder = Holder::start("ported", &server.url(), "news").await;
-    let service = &holder.service;
-    let refusals = service.count("quarantine");
-    let next_import = service.more(1, "importing");
     server.run("FLUSHDB").await;
-    next_import.await;
-    assert_eq!(service.count("was lost"), 1);
-    assert_eq!(service.count("quarantine"), refusals);
+    let rival = Service::start("ported", &server.url(), "news");
+    rival.more(5, "skipped").await;
+    assert_eq!(rival.count("importing"), 0);
+    assert_eq!(holder.service.count("was lost"), 0);
+    holder.finish().await;
+    rival.has("imported").await;
 }
