@@ -165,12 +165,12 @@ impl Fleet {
     pub async fn keys_left(&self) -> Vec<Vec<Vec<u8>>> {
         let mut keys = Vec::with_capacity(self.len());
         for server in &self.servers {
-            keys.push(server.keys().await);
+            keys.push(server.keys_left().await);
         }
         keys
     }
 
-    /// Waits until no master has any key; the error says which were left where.
+    /// Waits until no master has any key but a ledger; the error says which were left where.
     pub async fn wait_until_no_keys(&self, within: Duration) -> Result<(), String> {
         let none = wait::until(within, async || {
             self.keys_left().await.iter().all(Vec::is_empty)

@@ -209,6 +209,13 @@ impl Server {
         .await;
     }
 
+    /// Its keys, except the ledger, which is meant to stay.
+    pub async fn keys_left(&self) -> Vec<Vec<u8>> {
+        let mut keys = self.keys().await;
+        keys.retain(|key| !key.ends_with(b"{ledger-0}:since"));
+        keys
+    }
+
     /// Deletes all keys (`FLUSHALL`).
     pub async fn wipe(&self) {
         inspect::ask::<()>(&self.url(), &redis::cmd("FLUSHALL")).await;

@@ -40,7 +40,7 @@ pub async fn of_masters(masters: &Fleet, history: &History) -> Vec<Master> {
                 .map(|event| event.to_string())
                 .collect(),
             asked: master.commandstats("set").await,
-            keys_left: master.keys().await.len(),
+            keys_left: master.keys_left().await.len(),
         });
     }
     all
