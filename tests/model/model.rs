@@ -5,11 +5,12 @@
 //! deliberately wrong variants that must give a counterexample, and events that must be reached.
 //! `cargo test --test model -- --nocapture` prints the settings, state counts and counterexamples.
 //!
-//! Not modelled: queues; client crashes (the TTL covers them); several resources; a client that
-//! misses a failover and so does not inherit its overlap; an old primary that outlives its overlap;
-//! how a server is recognised as promoted or as having replicas; drift in a client's measure of the
-//! overlap; and the margin of tickets and minimum holds. A reply from the old primary that arrives
-//! after the holder has found the new one is modelled for one failover only.
+//! Not modelled: queues of readers and for permits; client crashes (the TTL covers them); several
+//! resources; a client that misses a failover and so does not inherit its overlap; an old primary
+//! that outlives its overlap; how a server is recognised as promoted or as having replicas; drift
+//! in a client's measure of the overlap; and the margin of tickets and minimum holds. A reply from
+//! the old primary that arrives after the holder has found the new one is modelled for one failover
+//! only.
 
 mod budget;
 mod main_model;

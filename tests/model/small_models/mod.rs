@@ -12,6 +12,7 @@ mod once;
 mod release;
 mod repair;
 mod tickets;
+mod turns;
 mod view;
 
 use std::fmt::Debug;
