@@ -1,7 +1,6 @@
 //! The Redlock algorithm: one attempt to acquire a lock. Start with [`run`].
 
 mod fence;
-mod readers;
 mod tie;
 mod timeouts;
 
@@ -9,9 +8,8 @@ use std::time::Duration;
 
 pub(crate) use self::tie::TieBreak;
 use self::timeouts::vote_timeout;
-use crate::core::{AcquireRound, Lease, Refusal, Terms};
+use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms};
 use crate::error::LockError;
-use crate::error::report::RoundReport;
 use crate::format::token::Token;
 use crate::lease::target::Target;
 use crate::master::{Action, Command};
@@ -26,14 +24,15 @@ use crate::waiting::progress::WaitProgress;
 ///
 /// For a plain lock, `take` is [`Action::Take`]: `SET key token NX PX ttl`. `on_sent` is called
 /// once that is queued for all masters. If the future is dropped, so is the claim, and step 4 runs.
+/// A split vote ends without the slowest masters if one of the `expected` masters has refused.
 pub(crate) async fn run(
     target: &Target<'_>,
     take: Action,
+    expected: MasterSet,
     progress: &WaitProgress,
     on_sent: impl FnOnce(),
 ) -> Result<(Box<Claim>, Lease), LockError> {
     let terms = &target.terms;
-    let ignores_queue = matches!(take, Action::TakeShared(_, None));
 
     // 1. Read the clock, and send the command to all masters in parallel.
     let mut claim = send_to_all(target, take);
@@ -42,11 +41,13 @@ pub(crate) async fn run(
 
     // 2. Count the grants, until a quorum is reached or is out of reach.
     let wait = progress.attempt_timeout();
-    let outcome = match count_votes(&mut claim, terms, wait, TieBreak::of(progress)).await {
-        // A reader that ignores the queue need not wait for the queue's master, which may be slow.
-        Ok(lease) if ignores_queue => Ok(lease),
-        Ok(lease) => finish_read_or_fenced_lock(&mut claim, lease, terms, wait).await,
-        Err(refusal) => Err((refusal, claim.takes().report())),
+    let mut tie_break = TieBreak::of(expected, progress);
+    let votes = count_votes(&mut claim, terms, wait, &mut tie_break).await;
+    let outcome = match (votes, claim.counter_life()) {
+        (Ok(lease), None) => Ok(lease),
+        // A fenced lock takes one more step. It is boxed, to keep the future of a plain lock small.
+        (Ok(_), Some(life)) => Box::pin(fence::store_token(&mut claim, life, terms, wait)).await,
+        (Err(refusal), _) => Err((refusal, claim.takes().report())),
     };
 
     match outcome {
@@ -60,7 +61,8 @@ pub(crate) async fn run(
         //    not reply (S6, S8). `Drop for Claim` in `round/release.rs` sends it. A master that is
         //    down gets it when it returns, if it may have the key. The error is settled first, which
         //    may wait for late votes to tell a busy lock from an outage.
-        Err((refusal, report)) => {
+        Err((refusal, mut report)) => {
+            report.is_cut_short = tie_break.is_cut_short;
             let error = claim.refused(refusal, report, &target.resource, *terms);
             let error = classify_refusal(&mut claim, error, progress).await;
             drop(claim);
@@ -93,7 +95,7 @@ pub(crate) async fn count_votes(
     claim: &mut Claim,
     terms: &Terms,
     wait: Duration,
-    mut tie_break: TieBreak,
+    tie_break: &mut TieBreak,
 ) -> Result<Lease, Refusal> {
     let quorum = claim.masters().settings.quorum;
     let key = claim.key.clone();
@@ -101,7 +103,9 @@ pub(crate) async fn count_votes(
     loop {
         let replies = claim.takes();
         let limit = vote_timeout(replies, terms, wait);
-        let verdict = round::run(&mut round, replies, limit, &mut AcceptSplitVote).await;
+        let expected = tie_break.expected;
+        let mut counter = AcceptSplitVote { expected };
+        let verdict = round::run(&mut round, replies, limit, &mut counter).await;
         replies.log_verdict("acquire", &key, verdict);
 
         // If several clients have split the masters among them, one of them asks again. Its lease
@@ -110,23 +114,5 @@ pub(crate) async fn count_votes(
             return verdict.outcome();
         }
         tie_break.ask_again(claim, &mut round).await;
-    }
-}
-
-/// Read locks and fenced locks take one more step after a quorum has granted them, and then check
-/// the validity again. Those steps are boxed, to keep the future of a plain lock small.
-async fn finish_read_or_fenced_lock(
-    claim: &mut Claim,
-    lease: Lease,
-    terms: &Terms,
-    wait: Duration,
-) -> Result<Lease, (Refusal, RoundReport)> {
-    if claim.token().is_shared() {
-        let outcome = Box::pin(readers::yield_to_waiters(claim, terms, wait)).await;
-        outcome.map_err(|refusal| (refusal, claim.takes().report()))
-    } else if let Some(counter_life) = claim.counter_life() {
-        Box::pin(fence::store_token(claim, counter_life, terms, wait)).await
-    } else {
-        Ok(lease)
     }
 }

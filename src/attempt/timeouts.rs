@@ -20,9 +20,9 @@ pub(super) fn vote_timeout(replies: &Replies, terms: &Terms, wait: Duration) -> 
         .min(validity_left)
 }
 
-/// How long to wait for the queue master once the votes are counted. Its reply matters only for
-/// fairness, so it may cost no more than the rest of the round's timeout, or half of the validity.
-pub(super) fn queue_master_timeout(replies: &Replies, terms: &Terms, wait: Duration) -> Duration {
+/// How long to wait for the tie-breaker once the votes are counted. Its reply matters only for
+/// progress, so it may cost no more than the rest of the round's timeout, or half of the validity.
+pub(super) fn tie_breaker_timeout(replies: &Replies, terms: &Terms, wait: Duration) -> Duration {
     let from_start = replies
         .masters()
         .long_timeout(terms.ttl().as_duration())

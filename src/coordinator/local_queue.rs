@@ -19,11 +19,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::lock_status::{LockStatus, RefusalKind};
-use super::offers::Offers;
-use crate::core::MasterSet;
 use crate::format::permits;
 use crate::format::token::ClientName;
-use crate::settings::timing::{LONGEST_LOCAL_STREAK, POLL_INTERVAL, WAKE_REACTION};
+use crate::settings::timing::{JOIN_TIMEOUT, LONGEST_LOCAL_STREAK, POLL_INTERVAL, WAKE_REACTION};
 
 /// The tasks of this process that want one lock. The queue exists while one of them wants the lock
 /// or holds it exclusively, so it always has a head.
@@ -46,22 +44,20 @@ pub(crate) struct LocalQueue {
     /// The arrival number of the last fair task. Up to that task, the queue [keeps the
     /// order](Self::keeps_order).
     last_fair: Option<u64>,
-    /// The masters whose queues this process has joined for fair requests, and under which name.
-    fair_entries: Option<(MasterSet, ClientName)>,
     /// When a waiting task may try out of turn, in case the head's future is not polled or its
     /// guard has outlived the lease.
     overdue_at: Instant,
-    wake_source: WakeSource,
-    /// Another process may be waiting for the lock, or this process is in a master's queue.
+    head_state: HeadState,
+    calls: Calls,
+    /// Another process may be waiting for the lock, or this process is in the masters' queues.
     others_may_wait: bool,
     /// Another process has lately had the lock, or waited for it.
     has_met_others: bool,
-    /// A task of this process has released a read lock since the head last woke.
-    has_local_release: bool,
     /// Since when the tasks of this process have passed the lock among themselves without waking
     /// another process.
     streak_began: Option<Instant>,
-    pub(crate) offers: Offers,
+    /// The permits that were named as free for this process, and that no task has tried.
+    offers: Vec<u16>,
     status: LockStatus,
 }
 
@@ -106,34 +102,46 @@ pub(crate) enum Turn {
     AlreadyHead,
     /// The previous head has left without waking another process, so the task tries at once.
     HandedOver,
-    /// The task has become the head, and must join a master's queue, behind other processes.
+    /// The task has become the head, and must join the masters' queues, behind other processes.
     MustJoin,
     /// The queue has not moved for too long, so the task may try although it is not the head.
     Overdue,
 }
 
-/// Where the head's wake-up will come from.
+/// Whether the head is in the masters' queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WakeSource {
-    /// The head has not joined a master's queue yet.
+enum HeadState {
+    /// It has not joined yet, or holds the lock.
     NotJoined,
-    /// The queue on the master with this index.
-    Queue(u8),
-    /// The queue on this master, or that on any other, because the head keeps being passed over.
-    EveryQueue(u8),
-    /// The queue on this master, or its `CLIENT TRACKING` notification that the key has changed.
-    Tracking(u8),
-    /// No master will wake the head: there is no quorum, or none keeps a queue for this client.
-    Backoff,
+    Joined,
+    /// No master will call it: there is no quorum, or none that keeps a queue for this client.
+    BackingOff,
 }
 
-impl WakeSource {
-    pub(crate) fn master(self) -> Option<usize> {
-        match self {
-            Self::Queue(master) | Self::EveryQueue(master) | Self::Tracking(master) => {
-                Some(master.into())
-            }
-            Self::NotJoined | Self::Backoff => None,
+/// The masters' messages since the head's last join.
+#[derive(Clone, Default)]
+pub(crate) struct Calls {
+    /// The latest call of each master, oldest first.
+    pub(crate) latest: Vec<Call>,
+    /// The head must join again, because it may have lost its place or be about to.
+    pub(crate) must_join: bool,
+}
+
+/// One master's message that it is this process's turn.
+#[derive(Clone, Copy)]
+pub(crate) struct Call {
+    pub(crate) master: usize,
+    /// The number of the permit, or 0 for a lock.
+    pub(crate) number: u16,
+    pub(crate) arrived: Instant,
+}
+
+impl Call {
+    fn new((master, number): (usize, u16)) -> Self {
+        Self {
+            master,
+            number,
+            arrived: Instant::now(),
         }
     }
 }
@@ -143,9 +151,9 @@ impl WakeSource {
 pub(crate) enum Successor {
     /// A task of this process, whose attempt or fair join follows the release.
     LocalTask,
-    /// A waiter that a master has to wake.
+    /// A waiter that the masters have to call.
     WokenByMaster,
-    /// Nobody is known to wait in a master's queue.
+    /// Nobody is known to wait in the masters' queues.
     Nobody,
 }
 
@@ -164,7 +172,7 @@ pub(super) enum Departure {
 #[derive(Default)]
 pub(crate) struct Remainder {
     pub(crate) others_may_wait: bool,
-    pub(crate) offered_permits: Vec<u16>,
+    pub(crate) calls: Calls,
 }
 
 // Transitions that tasks make.
@@ -177,14 +185,13 @@ impl LocalQueue {
             waiting: BTreeMap::new(),
             last_served: None,
             last_fair: None,
-            fair_entries: None,
             overdue_at: Instant::now() + POLL_INTERVAL,
-            wake_source: WakeSource::NotJoined,
+            head_state: HeadState::NotJoined,
+            calls: Calls::default(),
             others_may_wait,
             has_met_others: others_may_wait,
-            has_local_release: false,
             streak_began: None,
-            offers: Offers::default(),
+            offers: Vec::new(),
             status: LockStatus::default(),
         }
     }
@@ -195,6 +202,8 @@ impl LocalQueue {
         let replaced = self.waiting.insert(task.arrival, task.clone());
         debug_assert!(replaced.is_none(), "a task has entered twice");
         if task.arrival < self.head.arrival {
+            // It has lost its permit to another client, which has probably taken the others too.
+            self.offers.clear();
             self.make_head(task);
         }
         self.debug_assert_invariants();
@@ -247,60 +256,62 @@ impl LocalQueue {
         }
     }
 
-    /// Records that the head is about to join a master's queue.
-    pub(crate) fn begin_join(&mut self, wake_source: WakeSource) {
+    /// Records that the head is about to join the masters' queues, whose replies replace all earlier
+    /// calls. Returns whether the queue [keeps the order](Self::keeps_order), and its number of tasks.
+    pub(crate) fn begin_join(&mut self) -> (bool, usize) {
         // The reply to a task's first join shows whether others still wait.
-        self.has_met_others &= self.wake_source != WakeSource::NotJoined;
-        self.wake_source = wake_source;
+        self.has_met_others &= self.head_state != HeadState::NotJoined;
+        self.head_state = HeadState::Joined;
+        self.calls = Calls::default();
         self.others_may_wait = true;
-        self.debug_assert_invariants();
+        self.confirm_head_is_active(JOIN_TIMEOUT);
+        (self.keeps_order(), 1 + self.waiting.len())
     }
 
-    /// Records that the head has joined these masters' queues for a fair request. Returns the entries
-    /// that no release would remove: those of another runtime, and with `is_only`, those on other
-    /// masters.
-    pub(crate) fn record_fair_join(
-        &mut self,
-        mut joined: MasterSet,
-        is_only: bool,
-    ) -> Option<(MasterSet, ClientName)> {
-        let (mut obsolete, name) = self.fair_entries.unwrap_or((joined, self.head.client));
-        if name == self.head.client {
-            if !is_only {
-                joined = joined.union(obsolete);
-            }
-            obsolete = obsolete.without(joined);
+    /// The calls for this task. `None` if it is no longer the head that has joined.
+    pub(crate) fn calls(&self, arrival: u64) -> Option<Calls> {
+        (self.is_head(arrival) && self.head_state == HeadState::Joined).then(|| self.calls.clone())
+    }
+
+    /// Records that the head is about to sleep outside the masters' queues.
+    pub(crate) fn begin_backoff(&mut self) -> Remainder {
+        self.head_state = HeadState::BackingOff;
+        Remainder {
+            others_may_wait: mem::take(&mut self.others_may_wait),
+            calls: mem::take(&mut self.calls),
         }
-        self.fair_entries = Some((joined, self.head.client));
-        (!obsolete.is_empty()).then_some((obsolete, name))
-    }
-
-    /// Records that the head is about to sleep without having joined a master's queue.
-    pub(crate) fn begin_backoff(&mut self) {
-        self.wake_source = WakeSource::Backoff;
-        self.debug_assert_invariants();
     }
 
     /// Records that the head's future is still being polled, and will be again within this time. No
     /// other task goes out of turn until then.
-    pub(crate) fn confirm_head_is_active(&mut self, within: Duration) {
+    fn confirm_head_is_active(&mut self, within: Duration) {
         self.overdue_at = Instant::now() + within.max(POLL_INTERVAL) + WAKE_REACTION;
         self.debug_assert_invariants();
     }
 
-    /// See [`Offers::take`].
+    /// Records the `permits` for this process's tasks to try, and what each master has `promised` it.
+    pub(crate) fn accept(
+        &mut self,
+        permits: Vec<u16>,
+        promised: impl Iterator<Item = (usize, u16)>,
+    ) {
+        self.offers = permits;
+        self.calls.latest = promised.map(Call::new).collect();
+    }
+
+    /// Takes an offered permit whose number is below `permits`. Requests may disagree on the size of the
+    /// semaphore, so some offers may be out of a task's range (S18).
     pub(crate) fn take_offer(&mut self, arrival: u64, permits: u16) -> Option<u16> {
-        let number = self.offers.take(permits)?;
+        let index = self.offers.iter().position(|number| *number < permits)?;
         self.last_served = Some(arrival);
-        self.debug_assert_invariants();
-        Some(number)
+        Some(self.offers.remove(index))
     }
 
     /// Records that the task has won the exclusive lock for `validity`, and makes it the head.
     pub(crate) fn become_holder(&mut self, task: &Task, validity: Duration) {
         self.make_head(task);
         self.head_holds_lock = true;
-        self.wake_source = WakeSource::NotJoined;
+        self.head_state = HeadState::NotJoined;
         let now = Instant::now();
         self.streak_began.get_or_insert(now);
         self.status.record_quorum(now);
@@ -320,7 +331,7 @@ impl LocalQueue {
     pub(crate) fn choose_successor(&mut self, task: &Task) -> Successor {
         self.last_served = Some(task.arrival);
         let successor = if self.has_fair_task_besides(task.arrival) {
-            // The process keeps its entry in the master's queue, until the next task's join moves it.
+            // The process keeps its entry in the masters' queues, until the next task's join moves it.
             self.streak_began = None;
             self.head_turn = Turn::MustJoin;
             self.others_may_wait = true;
@@ -344,9 +355,11 @@ impl LocalQueue {
     /// [`LONGEST_LOCAL_STREAK`].
     fn choose_successor_of_head(&mut self) -> Successor {
         if let Some((_, next)) = self.waiting.first_key_value() {
+            // A reader keeps its share, so only another reader can follow it at once.
+            let has_room = self.head_holds_lock || next.access == Access::Shared;
             if next.client == self.head.client {
                 let streak_began = self.streak_began.get_or_insert_with(Instant::now);
-                if streak_began.elapsed() <= LONGEST_LOCAL_STREAK {
+                if has_room && streak_began.elapsed() <= LONGEST_LOCAL_STREAK {
                     self.head_turn = Turn::HandedOver;
                     return Successor::LocalTask;
                 }
@@ -382,12 +395,15 @@ impl LocalQueue {
                 self.status.record_released();
             }
             self.head = next;
+            self.head_state = HeadState::NotJoined;
             self.head_holds_lock = false;
             self.overdue_at = Instant::now() + POLL_INTERVAL;
             self.wake_head();
         } else {
             self.waiting.remove(&arrival);
-            if self.last_served == Some(arrival) && self.keeps_order() {
+            if self.last_served == Some(arrival) {
+                // The release of a former holder takes this process out of the masters' queues.
+                self.calls.must_join = true;
                 self.wake_head();
             }
         }
@@ -398,7 +414,7 @@ impl LocalQueue {
     pub(super) fn into_remainder(self) -> Remainder {
         Remainder {
             others_may_wait: self.others_may_wait,
-            offered_permits: self.offers.into_permits(),
+            calls: self.calls,
         }
     }
 
@@ -414,6 +430,7 @@ impl LocalQueue {
             self.waiting.insert(old_head.arrival, old_head);
         }
         self.head_holds_lock = false;
+        self.head_state = HeadState::NotJoined;
     }
 
     /// Shares the result of a refused attempt with the other tasks.
@@ -422,14 +439,11 @@ impl LocalQueue {
         self.debug_assert_invariants();
     }
 
-    /// Records that a master has told the head to sleep, for at most `next_poll`.
+    /// Records that the masters have told the head to sleep, for at most `next_poll`.
     pub(crate) fn record_busy(&mut self, next_poll: Duration) {
         self.status.record_busy(next_poll);
         self.has_met_others = true;
-        if self.keeps_order() {
-            self.confirm_head_is_active(next_poll);
-        }
-        self.debug_assert_invariants();
+        self.confirm_head_is_active(next_poll);
     }
 
     /// See [`LockStatus::schedule_outage_check`].
@@ -442,25 +456,33 @@ impl LocalQueue {
 
 // Transitions that the masters' notifications cause.
 impl LocalQueue {
-    pub(super) fn wake_head(&self) {
+    fn wake_head(&self) {
         self.head.wake_up.notify_one();
     }
 
-    /// Offers the head a free permit. Returns whether the number is within the size of the head's
-    /// semaphore.
-    pub(crate) fn offer(&mut self, number: u16) -> bool {
-        let Access::OneOf(permits) = self.head.access else {
+    /// Records a master's call to `client`. Returns whether the head will use it, or else leave the
+    /// masters' queues later.
+    pub(super) fn on_called(&mut self, client: ClientName, master: usize, number: u16) -> bool {
+        if client != self.head.client || self.head_state == HeadState::BackingOff {
             return false;
-        };
-        let is_usable = number < permits;
-        if is_usable {
-            self.offers.add(number);
         }
-        // The caller passes an unusable offer on, which takes this process out of the master's
-        // queue. So the head must join again.
-        self.wake_head();
-        self.debug_assert_invariants();
-        is_usable
+        self.others_may_wait = true;
+        self.calls.latest.retain(|call| call.master != master);
+        self.calls.latest.push(Call::new((master, number)));
+        if self.head_state == HeadState::Joined {
+            self.wake_head();
+        }
+        true
+    }
+
+    /// Has the head join again, if it has joined as `client`. Returns whether it has.
+    pub(super) fn on_reminded(&mut self, client: ClientName) -> bool {
+        let has_joined = client == self.head.client && self.head_state == HeadState::Joined;
+        if has_joined {
+            self.calls.must_join = true;
+            self.wake_head();
+        }
+        has_joined
     }
 
     /// Records that another client waits for the lock, which was acquired under the name `holder`.
@@ -473,13 +495,14 @@ impl LocalQueue {
         self.head_holds_lock || self.head.client == holder
     }
 
-    pub(super) fn on_released_locally(&mut self) {
-        self.has_local_release = true;
-    }
-
-    /// Whether the head's wake-up came from a release in this process, and not from a master.
-    pub(crate) fn take_local_release(&mut self) -> bool {
-        mem::take(&mut self.has_local_release)
+    /// Wakes the head if no master will tell it that this process has released the key with this number.
+    pub(super) fn on_released(&mut self, number: u16) {
+        if self.head_state == HeadState::BackingOff {
+            if matches!(self.head.access, Access::OneOf(_)) && !self.offers.contains(&number) {
+                self.offers.push(number);
+            }
+            self.wake_head();
+        }
     }
 
     /// Records that a release by this process has woken another.
@@ -487,19 +510,15 @@ impl LocalQueue {
         self.has_met_others |= self.head_holds_lock;
     }
 
-    /// Wakes the head if it was queued on this master, so that it joins again.
-    pub(super) fn on_disconnected(&mut self, master: usize) {
+    pub(super) fn on_disconnected(&mut self, client: ClientName) {
         // A notice that others wait may have been lost with the connection.
         self.others_may_wait = true;
-        if self.wake_source.master() == Some(master) {
-            self.wake_head();
-        }
-        self.debug_assert_invariants();
+        self.on_reminded(client);
     }
 
     /// Wakes the head if it waits outside the masters' queues, because there may be a quorum now.
     pub(super) fn on_connected(&self) {
-        if !self.head_holds_lock && self.wake_source.master().is_none() {
+        if self.head_state == HeadState::BackingOff {
             self.wake_head();
         }
     }
@@ -513,7 +532,7 @@ impl LocalQueue {
 
     /// Whether a fair task waits. The tasks ahead of it must then keep this process's place in the
     /// master's queue too.
-    pub(crate) fn keeps_order(&self) -> bool {
+    fn keeps_order(&self) -> bool {
         if self.head_holds_lock {
             self.has_fair_task_besides(self.head.arrival)
         } else {
@@ -534,13 +553,9 @@ impl LocalQueue {
         self.head_holds_lock
     }
 
-    /// The number of tasks, including the head.
-    pub(crate) fn task_count(&self) -> usize {
-        1 + self.waiting.len()
-    }
-
-    pub(crate) fn wake_source(&self) -> WakeSource {
-        self.wake_source
+    /// Whether the head's semaphore has the permit with this number.
+    pub(super) fn can_use(&self, number: u16) -> bool {
+        matches!(self.head.access, Access::OneOf(permits) if number < permits)
     }
 
     pub(crate) fn status(&self) -> LockStatus {
@@ -550,7 +565,7 @@ impl LocalQueue {
     /// Whether the lock is known to be busy, and its release is expected to wake this queue.
     pub(crate) fn expects_wake_up(&self) -> bool {
         let is_contended = self.others_may_wait || self.status.has_seen_holder();
-        self.wake_source != WakeSource::Backoff && self.status.is_busy(is_contended)
+        self.head_state != HeadState::BackingOff && self.status.is_busy(is_contended)
     }
 
     /// Whether a task waits for the exclusive lock ahead of the task with this arrival number.

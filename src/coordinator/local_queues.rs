@@ -7,14 +7,13 @@ use std::sync::{Arc, Mutex};
 
 use tokio::time::Instant;
 
-use super::local_queue::{Access, Departure, LocalQueue, Remainder, Task, WakeSource};
+use super::local_queue::{Access, Departure, LocalQueue, Remainder, Task};
 use super::throttle::{OutageRetries, Throttle};
 use crate::core::fnv1a;
 use crate::format::permits;
 use crate::format::token::ClientName;
 use crate::runtime::mutex::lock;
-use crate::runtime::recent::RecentCache;
-use crate::settings::timing::{CONTENDED_FOR, FOLLOWED_FOR};
+use crate::settings::timing::CONTENDED_FOR;
 
 /// The length of [`QueueTable::others_waited_at`]. If two keys share a slot, a request may join a
 /// master's queue needlessly, which costs one more round trip.
@@ -29,8 +28,6 @@ pub(crate) struct LocalQueues {
     pub(crate) attempt_throttle: Throttle,
     pub(crate) outage_retries: OutageRetries,
     pub(crate) join_throttle: Throttle,
-    /// For each semaphore, the master to which this process has followed others (`waiting/follow.rs`).
-    followed: RecentCache<usize>,
     /// How many tasks poll a master.
     pub(crate) pollers: AtomicU32,
     /// The log has said that no master can keep fair requests in order.
@@ -120,58 +117,41 @@ impl LocalQueues {
         table.by_key.contains_key(key) || is_recent(*table.others_waited_at(key))
     }
 
-    /// Records that this process now queues for the semaphore on this master.
-    pub(crate) fn follow(&self, semaphore: &[u8], master: usize) {
-        self.followed.insert(fnv1a(semaphore), master);
-    }
-
-    /// The master of the last call of [`Self::follow`]. The record lasts while it is in use.
-    pub(super) fn followed_master(&self, key: &[u8]) -> Option<usize> {
-        let master = self.followed.get(fnv1a(key), FOLLOWED_FOR)?;
-        self.follow(key, master);
-        Some(master)
-    }
-
     /// See [`LocalQueue::has_writer_ahead`].
     pub(crate) fn has_writer_ahead(&self, key: &[u8], arrival: Option<u64>) -> bool {
         self.with_queue(key, |queue| queue.has_writer_ahead(arrival))
             .unwrap_or(false)
     }
 
-    /// Tells local waiters that the key may be free. Wakes the head of the key's queue, and if the
-    /// key is a permit, offers it to the semaphore's queue. The two predicates select those queues
-    /// by their wake source. Returns whether a head was woken or can use the offer.
-    pub(crate) fn notify(
-        &self,
-        key: &[u8],
-        should_wake: impl Fn(WakeSource) -> bool,
-        should_offer: impl Fn(WakeSource) -> bool,
-    ) -> bool {
+    /// Visits the queues whose tasks can use this key, with the key's number: the key's own queue, and
+    /// if it is a permit, that of its semaphore. Returns whether any visit has returned `true`.
+    fn notify(&self, key: &[u8], visit: impl Fn(&mut LocalQueue, u16) -> bool) -> bool {
         let permit = permits::parse_key(key);
         let mut table = lock(&self.table);
         let mut has_waiter = false;
         if let Some((semaphore, number)) = &permit
             && let Some(queue) = table.by_key.get_mut(&**semaphore)
-            && should_offer(queue.wake_source())
+            && queue.can_use(*number)
         {
-            has_waiter = queue.offer(*number);
+            has_waiter = visit(queue, *number);
         }
-        // The notice of a permit's release can arrive before its holder has left the permit's own
-        // queue. That holder must not be taken for a waiter.
-        if let Some(queue) = table.by_key.get(key)
-            && should_wake(queue.wake_source())
+        // The holder of a permit is in the permit's own queue, and must not be taken for a waiter.
+        if let Some(queue) = table.by_key.get_mut(key)
             && (permit.is_none() || !queue.head_holds_lock())
         {
-            queue.wake_head();
-            has_waiter = true;
+            has_waiter |= visit(queue, 0);
         }
         has_waiter
     }
 
-    /// Handles a master's notification that a tracked key has changed.
-    pub(crate) fn on_changed(&self, master: usize, key: &[u8]) {
-        let is_tracked = |source| source == WakeSource::Tracking(master as u8);
-        self.notify(key, is_tracked, is_tracked);
+    /// See [`LocalQueue::on_called`].
+    pub(crate) fn on_called(&self, client: ClientName, master: usize, key: &[u8]) -> bool {
+        self.notify(key, |queue, number| queue.on_called(client, master, number))
+    }
+
+    /// See [`LocalQueue::on_reminded`].
+    pub(crate) fn on_reminded(&self, client: ClientName, key: &[u8]) -> bool {
+        self.notify(key, |queue, _| queue.on_reminded(client))
     }
 
     /// Handles a reconnection: wakes the heads that are in no master's queue.
@@ -179,21 +159,6 @@ impl LocalQueues {
         for queue in lock(&self.table).by_key.values() {
             queue.on_connected();
         }
-    }
-
-    /// Handles a master's notification that the lock was released. Returns whether a task waits for
-    /// the lock.
-    pub(crate) fn on_woken(&self, master: usize, key: &[u8]) -> bool {
-        // Only offers from the master where this process queues count. Another master's offer is
-        // due to a stale entry in its queue, and would race with the process that is next.
-        self.notify(
-            key,
-            |_| true,
-            |source| {
-                matches!(source, WakeSource::EveryQueue(_))
-                    || source.master().is_none_or(|own| own == master)
-            },
-        )
     }
 
     /// Records that another client waits for a lock that was acquired under the name `holder`.
@@ -207,18 +172,19 @@ impl LocalQueues {
         queue.on_wanted(holder)
     }
 
-    /// Handles a lost connection, which also loses this process's places in that master's queues.
-    pub(crate) fn on_disconnected(&self, master: usize) {
+    /// Handles a lost connection, which may have cost this client its places and its calls.
+    pub(crate) fn on_disconnected(&self, client: ClientName) {
         for queue in lock(&self.table).by_key.values_mut() {
-            queue.on_disconnected(master);
+            queue.on_disconnected(client);
         }
     }
 
-    /// Wakes local waiters after this process has released a lock whose holder was in no local
-    /// queue, such as a read lock.
+    /// Tells the waiters that are in no master's queue that this process has released the key.
     pub(crate) fn on_released(&self, key: &[u8]) {
-        self.with_queue(key, LocalQueue::on_released_locally);
-        self.notify(key, |_| true, |source| source == WakeSource::Backoff);
+        self.notify(key, |queue, number| {
+            queue.on_released(number);
+            true
+        });
     }
 
     /// Records that a release has woken another process, so that new requests don't overtake it.

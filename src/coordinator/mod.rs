@@ -8,8 +8,6 @@ pub(crate) mod local_queue;
 mod local_queues;
 pub(crate) mod lock_status;
 pub(crate) mod marker_waiters;
-mod offers;
-pub(crate) mod queue_master;
 mod throttle;
 mod view;
 mod warnings;
@@ -27,10 +25,8 @@ use tokio_util::task::TaskTracker;
 use self::events::Observer;
 use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
-use self::queue_master::{Choice, QueueServers};
 use self::watches::Watches;
 use crate::core::{MasterSet, Ttl};
-use crate::format::permits;
 use crate::format::token::ClientName;
 use crate::master::{ConnectionOwner, Fault, Listener, Master, Need, Opener};
 #[cfg(feature = "metrics")]
@@ -306,45 +302,20 @@ impl Masters {
         self.select(|master| self.all[master].tracks_keys())
     }
 
-    /// The one of `candidates` that keeps this key's queue and breaks its ties, for requests that
-    /// are not fair.
-    pub(crate) fn queue_master(&self, key: &[u8], candidates: MasterSet) -> Option<usize> {
-        Some(self.choose_queue(key, candidates, false)?.master)
+    /// The median of the masters' clocks, since the Unix epoch. Until a master has shown its clock, the
+    /// result is this machine's time.
+    pub(crate) fn time(&self) -> Duration {
+        let times = self.all.iter().filter_map(|master| master.server_time());
+        let mut times = SmallVec::<[_; 5]>::from_iter(times);
+        times.sort_unstable();
+        let median = times.get(times.len() / 2).copied();
+        median.unwrap_or_else(|| self.clock.wall_time())
     }
 
-    /// See [`QueueServers::choose`]. All permits of a semaphore have the same queue.
-    pub(crate) fn choose_queue(
-        &self,
-        key: &[u8],
-        candidates: MasterSet,
-        keeps_order: bool,
-    ) -> Option<Choice> {
-        let semaphore = permits::parse_key(key).map(|(semaphore, _)| semaphore);
-        let key = semaphore.as_deref().unwrap_or(key);
-        let followed = self.local_queues.followed_master(key);
-        self.with_queue_servers(|servers| {
-            servers.choose(key, servers.narrow(candidates, followed), keeps_order)
-        })
-    }
-
-    /// See [`QueueServers::sound`].
-    pub(crate) fn with_sound_queues(&self) -> MasterSet {
-        self.with_queue_servers(|servers| servers.sound())
-    }
-
-    /// See [`QueueServers::sound_below`].
-    pub(crate) fn sound_queues_below(&self, master: usize, key: &[u8]) -> MasterSet {
-        self.with_queue_servers(|servers| servers.sound_below(master, key))
-    }
-
-    fn with_queue_servers<T>(&self, decide: impl FnOnce(QueueServers<'_>) -> T) -> T {
-        let servers = self.all.iter().map(|master| master.queue_server());
-        decide(QueueServers {
-            servers: &SmallVec::<[_; 5]>::from_iter(servers),
-            reachable: self.reachable(),
-            quorum: self.settings.quorum,
-            short_timeout: self.short_timeout(),
-        })
+    /// Whether a quorum of the masters can call this client's waiters.
+    pub(crate) fn have_queues(&self) -> bool {
+        let with_queues = self.all.iter().filter(|master| master.keeps_queues());
+        self.settings.quorum.is_met_by(with_queues.count())
     }
 
     /// Reports that a request has no quorum without the silent masters.
@@ -371,10 +342,6 @@ impl Masters {
     /// The masters that are neither silent nor down.
     pub(crate) fn reachable(&self) -> MasterSet {
         self.select(|master| self.all[master].outage().is_none())
-    }
-
-    pub(crate) fn has_reachable_quorum(&self) -> bool {
-        self.settings.quorum.is_met_by(self.reachable().len())
     }
 
     /// For how long the known quarantines rule out a quorum for a lock with this TTL.
@@ -440,7 +407,6 @@ struct NotificationRouter {
 impl Listener for NotificationRouter {
     fn on_changed(&self, key: &[u8]) {
         self.watches.on_changed(self.master, key);
-        self.local_queues.on_changed(self.master, key);
     }
 
     fn on_all_changed(&self) {
@@ -448,8 +414,12 @@ impl Listener for NotificationRouter {
         self.local_queues.on_connected();
     }
 
-    fn on_woken(&self, key: &[u8]) -> bool {
-        self.local_queues.on_woken(self.master, key)
+    fn on_called(&self, key: &[u8]) -> bool {
+        self.local_queues.on_called(self.name, self.master, key)
+    }
+
+    fn on_reminded(&self, key: &[u8]) -> bool {
+        self.local_queues.on_reminded(self.name, key)
     }
 
     fn on_wanted(&self, key: &[u8]) -> bool {
@@ -457,6 +427,6 @@ impl Listener for NotificationRouter {
     }
 
     fn on_disconnected(&self) {
-        self.local_queues.on_disconnected(self.master);
+        self.local_queues.on_disconnected(self.name);
     }
 }

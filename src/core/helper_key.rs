@@ -24,7 +24,7 @@ pub fn helper_key(lock: &[u8], name: &str) -> Vec<u8> {
 }
 
 /// The reserved suffixes: for a lock's fencing counter, its queue, and keys that hold timestamps
-/// (server stamps and reservations).
+/// (server stamps, and the calls of a queue).
 const RESERVED_SUFFIXES: [&str; 3] = ["fence", "queue", "since"];
 
 /// Whether a key can be the [`helper_key`] of a lock. Such a key has a hash tag and ends with

@@ -71,11 +71,11 @@ impl ServerClock {
         });
     }
 
-    /// The earliest and the latest time that the clock can show now. `None` before the first reading.
+    /// The middle of the times that the clock can show now. `None` until a reading of known age.
     #[cfg(feature = "redis")]
-    pub(crate) fn range(&self, now: Moment) -> Option<(Duration, Duration)> {
+    pub(crate) fn estimate(&self, now: Moment) -> Option<Duration> {
         let bounds = self.bounds?.advanced_to(now);
-        Some((bounds.earliest, bounds.latest))
+        Some(bounds.earliest.checked_add(bounds.latest)? / 2)
     }
 
     /// Whether the readings show that the clock was set forwards or backwards.

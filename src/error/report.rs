@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::{MasterSet, Vote};
+use crate::core::Vote;
 use crate::master::Fault;
 use crate::settings::LongTtl;
 
@@ -56,6 +56,8 @@ pub struct RoundReport {
     pub(crate) key_expires_in: Option<NonZeroU16>,
     /// The report may be stale: the masters did not answer the last attempt before the wait ended.
     pub(crate) is_outdated: bool,
+    /// The votes were split, and the round did not wait for the slowest masters.
+    pub(crate) is_cut_short: bool,
     /// A hash of the token of a refused attempt.
     pub(crate) token_hash: u64,
     /// Why a lock was not held at its release. It is here because `ReleaseError::NotHeld` can't get
@@ -154,17 +156,6 @@ impl RoundReport {
         let master = &mut self.masters[master];
         master.vote = Some(Vote::Absent);
         master.fault = Some(fault);
-    }
-
-    /// The masters that refused, and those that had not answered when that was decided.
-    pub(crate) fn refusers(&self) -> MasterSet {
-        let mut refusers = MasterSet::EMPTY;
-        for (index, master) in self.masters.iter().enumerate() {
-            if matches!(master.vote, None | Some(Vote::No)) {
-                refusers.insert(index);
-            }
-        }
-        refusers
     }
 
     /// A lower bound on the time until `needed` masters can vote, from the remaining quarantines

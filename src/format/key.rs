@@ -16,9 +16,9 @@ pub(crate) fn queue(lock: &[u8]) -> Vec<u8> {
     helper_key(lock, "queue")
 }
 
-/// The permits of a semaphore that are reserved for a process.
-pub(crate) fn reservations(semaphore: &[u8]) -> Vec<u8> {
-    helper_key(semaphore, "since")
+/// The processes in that queue that have been called, and have not reacted yet.
+pub(crate) fn calls(lock: &[u8]) -> Vec<u8> {
+    helper_key(&queue(lock), "since")
 }
 
 /// Whether a sharded server keeps the lock with its helper keys. A key with a stray `}` can't be

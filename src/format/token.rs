@@ -10,7 +10,7 @@ use crate::runtime::random;
 
 /// Identifies the holder of a lock: `[label:]<client name><32 hexadecimal digits>`. The digits have
 /// 122 random bits from the operating system, or 98 in an election, fresh for every attempt (S4).
-/// Waiters use the client name to notify the holder (`join/base.lua`).
+/// Waiters use the client name to notify the holder (`queue/join.lua`).
 ///
 /// Tokens have no order; fencing tokens do.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -83,6 +83,7 @@ impl Token {
         format!("{}{}", self.text, super::value::MIN_HOLD_SUFFIX)
     }
 
+    #[cfg(feature = "testing")]
     pub(crate) fn is_none(&self) -> bool {
         *self == Self::none(self.is_shared)
     }
@@ -100,7 +101,7 @@ impl fmt::Debug for Token {
 
 /// Identifies one set of connections, in lock queues and in tokens. Two clients with the same name
 /// would get each other's wake-ups, and make needless attempts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClientName([u8; Self::DIGITS]);
 
 impl ClientName {
@@ -116,10 +117,9 @@ impl ClientName {
     /// The pub/sub channel on which scripts notify this client. It is also the client's entry in
     /// queues. The channel carries these messages:
     ///
-    /// - `free:<key>` tells a waiter to try again to acquire the lock with that key.
-    /// - `wanted:<key>` tells the holder that others are waiting, so that it wakes the first waiter
-    ///   when it releases the lock.
-    /// - An empty message tests whether a waiter is still subscribed.
+    /// - `free:<key>` calls a waiter: on this master, it is the waiter's turn for that key.
+    /// - `join:<key>` asks a waiter to join the queue again.
+    /// - `wanted:<key>` tells the holder that others are waiting, so that its release calls them.
     pub(crate) fn channel(self) -> String {
         format!("{}{self}", Self::CHANNEL_PREFIX)
     }
@@ -144,8 +144,8 @@ impl fmt::Display for ClientName {
 fn random_digits() -> [u8; 32] {
     let mut digits = [0; 32];
     // Not `Uuid::new_v4`: any crate in the program can switch that to an in-process generator,
-    // through a feature of `uuid`. Version 8 tells waiters that this client offers the permits it
-    // releases (`permit/join.lua`).
+    // through a feature of `uuid`. Version 8 tells waiters that this client's release of a permit
+    // calls them (`queue/join.lua`).
     let uuid = Builder::from_custom_bytes(random::id_bytes()).into_uuid();
     uuid.simple().encode_lower(&mut digits);
     digits

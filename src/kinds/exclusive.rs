@@ -36,11 +36,14 @@ impl<'a> Exclusive<'a> {
     /// lock until the release.
     pub(super) async fn try_acquire(
         &self,
+        trigger: Trigger,
         place: &mut Option<Place>,
         progress: &WaitProgress,
         on_sent: impl FnOnce(),
     ) -> Result<Arc<LeaseState>, LockError> {
-        let (claim, lease) = attempt::run(&self.target, self.take, progress, on_sent).await?;
+        let expected = trigger.expected(&self.target.masters);
+        let (claim, lease) =
+            attempt::run(&self.target, self.take, expected, progress, on_sent).await?;
         Ok(self.target.hold(claim, lease, place.take()))
     }
 }
@@ -56,10 +59,10 @@ impl Contender for Exclusive<'_> {
 
     fn attempt(
         &self,
-        _: Trigger,
+        trigger: Trigger,
         place: &mut Option<Place>,
         progress: &WaitProgress,
     ) -> impl Future<Output = Result<Arc<LeaseState>, LockError>> + Send {
-        self.try_acquire(place, progress, || {})
+        self.try_acquire(trigger, place, progress, || {})
     }
 }

@@ -159,7 +159,7 @@ impl PendingMarker {
             &mut claim,
             &marker.terms,
             wait,
-            attempt::TieBreak::default(),
+            &mut attempt::TieBreak::default(),
         )
         .await
         {

@@ -4,18 +4,14 @@
 //! two permits and three masters, three clients could each get a permit on two masters, which is a
 //! majority.
 //!
-//! A new request tries a random permit. If the permit is taken, the request runs the script that
-//! joins the queue, which either names free permits or queues the process. A release offers the
-//! freed permit to the first queued process that can use it. The release also moves that process to
-//! the back of the queue, so that simultaneous releases go to different processes. The queue stays
-//! on one master, because two queues would offer each permit twice.
+//! A new request tries a random permit. If the permit is taken, the request joins the semaphore's
+//! queue, where each master calls one waiting process for each free permit.
 
 use std::sync::Arc;
 
 use tokio::time::timeout;
 
 use super::exclusive::Exclusive;
-use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::format::{key, permits};
 use crate::lease::LeaseState;
@@ -54,37 +50,39 @@ impl Contender for Semaphore<'_> {
         progress: &WaitProgress,
     ) -> Result<Arc<LeaseState>, LockError> {
         let mut result = match trigger {
-            // When many permits are released at once, two processes may try the same permit. A
-            // request that keeps losing such races keeps its place at the head of this process's
-            // queue. Otherwise the requests behind it would take the offers that arrive meanwhile.
-            Trigger::Permit {
-                number,
-                keeps_losing,
+            Trigger::Called {
+                permit: Some(number),
+                ..
             } => {
-                self.try_permit(number, place.take_if(|_| !keeps_losing), progress)
+                self.try_permit(number, trigger, place.take(), progress)
                     .await
             }
             _ => {
-                self.try_permit(self.pick_first_permit(progress).await, None, progress)
-                    .await
+                let number = self.pick_first_permit(progress).await;
+                self.try_permit(number, trigger, None, progress).await
             }
         };
-        // Each refusal means that another client got a permit, so one search for each permit is
-        // enough.
-        for searches in 0..self.permits {
-            // A queued request that polls for a permit searches only once. More searches would
-            // compete for permits that were offered to other processes, and would delay the
-            // requests of this process that wait behind it.
-            let is_poll =
-                searches == 0 && matches!(trigger, Trigger::Retry | Trigger::IgnoringQueue);
-            if !matches!(result, Err(LockError::Taken { .. }))
-                || !is_poll && self.will_join_queue(progress)
-            {
+        let will_queue = || progress.may_queue_untried() && self.target.masters.have_queues();
+        let searches = match trigger {
+            _ if !matches!(result, Err(LockError::Taken { .. })) => 0,
+            // More searches would compete for the permits for which others are called, and would
+            // overrun a wait that has just ended.
+            Trigger::Retry => 1,
+            _ if will_queue() => 0,
+            Trigger::Called { .. } => 1,
+            // Each refusal means that another client got a permit, so one search for each permit is
+            // enough.
+            _ => self.permits,
+        };
+        for _ in 0..searches {
+            let Some(number) = Box::pin(self.find_free(progress)).await else {
                 break;
-            }
-            match Box::pin(self.find_free(progress)).await {
-                Some(number) => result = self.try_permit(number, None, progress).await,
-                None => break,
+            };
+            result = self
+                .try_permit(number, Trigger::Repeat, None, progress)
+                .await;
+            if !matches!(result, Err(LockError::Taken { .. })) {
+                break;
             }
         }
         result
@@ -97,6 +95,7 @@ impl Semaphore<'_> {
     pub(crate) async fn try_permit(
         &self,
         number: u16,
+        trigger: Trigger,
         place: Option<Place>,
         progress: &WaitProgress,
     ) -> Result<Arc<LeaseState>, LockError> {
@@ -105,7 +104,9 @@ impl Semaphore<'_> {
         // The next task need not wait for this attempt's result. That task's command to join the
         // queue follows this attempt on the same connection, and so sees the permit as taken.
         let leave_queue = || drop(place);
-        let lease = lock.try_acquire(&mut None, progress, leave_queue).await?;
+        let lease = lock
+            .try_acquire(trigger, &mut None, progress, leave_queue)
+            .await?;
         lease.set_permit(number);
         Ok(lease)
     }
@@ -128,38 +129,25 @@ impl Semaphore<'_> {
         free.unwrap_or_else(|| random_below(self.permits.into()) as u16)
     }
 
-    /// Whether the request will join the semaphore's queue on a master if this attempt is refused.
-    fn will_join_queue(&self, progress: &WaitProgress) -> bool {
-        let all = MasterSet::first(self.target.masters.all.len());
-        progress.may_queue_untried()
-            && self
-                .target
-                .masters
-                .queue_master(&self.target.key, all)
-                .is_some()
-    }
-
     /// Whether any task of this process, or any other process, waits for a permit. The answer is
-    /// only a hint for fairness (S19). If the master that keeps the queue is slow, the answer
-    /// depends on which of two equal timeouts fires first, and is usually `false`.
-    pub(crate) async fn has_waiters(&self) -> bool {
+    /// only a hint for fairness (S19). The masters are asked only for a request that `has_waited`.
+    pub(crate) async fn has_waiters(&self, has_waited: bool) -> bool {
         let masters = &self.target.masters;
         if masters.local_queues.is_contended(&self.target.key) {
             return true;
-        }
-        let Some(master) = masters.queue_master(&self.target.key, masters.every()) else {
+        } else if !has_waited {
             return false;
-        };
+        }
         let query = Query {
             keys: &[key::queue(&self.target.key).into()],
-            all_members: true,
+            all_members: false,
             voting_on: None,
-            timeout: masters.all[master].reply_timeout(),
+            timeout: masters.short_timeout(),
         };
-        match timeout(query.timeout, masters.all[master].read(query)).await {
-            Ok(read) => read.is_ok_and(|contents| matches!(contents[..], [Content::Queue(_)])),
-            Err(_) => true,
-        }
+        let mut reading = Reading::new(masters, masters.reachable(), query);
+        let _ = timeout(query.timeout, reading.until(Reading::has_quorum)).await;
+        let mut contents = reading.contents(0);
+        contents.any(|content| matches!(content, Content::Queue(_)))
     }
 
     /// Picks a random permit among the permits that look free.

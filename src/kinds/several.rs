@@ -23,7 +23,9 @@ use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::runtime::random;
 use crate::settings::timing::{LONGEST_TIE, OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
 use crate::waiting::progress::WaitProgress;
-use crate::waiting::{self, Failure, UndecidedRetries, Verdict, admission, explain_refusal};
+use crate::waiting::{
+    self, Failure, Trigger, UndecidedRetries, Verdict, admission, explain_refusal,
+};
 
 /// Acquires all `locks`, which must not be empty. Returns the leases in the order of `locks`.
 pub(crate) async fn acquire(
@@ -166,12 +168,18 @@ impl PartialLocks<'_> {
         batch: Range<usize>,
         progress: &WaitProgress,
     ) -> Result<(), RefusedLock> {
+        // A request that does not queue has its own rules for a tie.
+        let trigger = if progress.may_queue_untried() {
+            Trigger::First
+        } else {
+            Trigger::Repeat
+        };
         let mut rounds = Vec::new();
         for (index, held) in batch.clone().zip(&mut self.held[batch]) {
             let lock = self.locks[index];
             if held.is_none() {
                 rounds.push(async move {
-                    let won = lock.try_acquire(&mut None, progress, || {}).await;
+                    let won = lock.try_acquire(trigger, &mut None, progress, || {}).await;
                     (index, won.map(|lease| *held = Some(lease)))
                 });
             }

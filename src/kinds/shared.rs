@@ -1,9 +1,7 @@
 //! The read lock: any number of holders. Readers wait behind writers that came first.
 //!
-//! A reader gives up its grants if another process is first in the lock's queue on the *queue
-//! master*, the master that all clients rank first for this lock. Only the queue master counts,
-//! because otherwise waiters on two masters would give way to each other. A reader that acquires
-//! the lock after queueing wakes the next waiter, which may be a reader too.
+//! A master refuses a reader that it has not called if another process is first in the lock's queue. A
+//! reader that acquires the lock after queueing leaves the queue at once.
 
 use std::sync::Arc;
 
@@ -39,7 +37,7 @@ impl Contender for Reader<'_> {
         // A master refuses the reader if the first process in its queue has another name than
         // `queued_as`. With `None`, the master ignores the queue.
         let queued_as = match trigger {
-            Trigger::IgnoringQueue => None,
+            Trigger::Called { .. } => None,
             // This process's entry in the master's queue belongs to a writer of this process, so
             // the reader must not use the entry to get ahead.
             _ if target
@@ -52,7 +50,8 @@ impl Contender for Reader<'_> {
             _ => Some(target.masters.name),
         };
         let take = Action::TakeShared(target.terms.ttl(), queued_as);
-        let (claim, lease) = attempt::run(target, take, progress, || {}).await?;
+        let expected = trigger.expected(&target.masters);
+        let (claim, lease) = attempt::run(target, take, expected, progress, || {}).await?;
         if let Some(place) = place.take() {
             place.admit_next();
         }

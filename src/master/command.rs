@@ -9,7 +9,7 @@ use crate::format::key;
 use crate::format::swap::Swap;
 use crate::format::token::{ClientName, Token};
 use crate::format::value::Value;
-use crate::master::queue::{Join, Score};
+use crate::master::queue::Join;
 use crate::master::redis::Encoded;
 
 /// One command, usually shared by all masters.
@@ -88,24 +88,16 @@ pub(crate) enum Action {
     Restore(Ttl),
     /// Delete the key if its value is the token.
     Release,
-    /// Like `Release`, and wake the next waiting process. The name is that of this process.
+    /// Like `Release`, but also take the process with this name out of the lock's queue, and call the
+    /// next. With [`Token::none`] it only does that, and for a permit leaves the semaphore's queue too.
     ReleaseAndWake(ClientName),
     /// Release with a minimum hold: if the key has the token, keep the key for this long instead of
     /// deleting it. Wakes no waiter.
     KeepFor(Ttl),
     /// Replace the token with a hand-over ticket's value, or the reverse, and set this TTL.
     Swap(Ttl, Swap),
-    /// Join the lock's queue. The score is the one last seen for the first waiter. If that waiter's
-    /// score is unchanged, the waiter counts as unresponsive and loses its place.
-    Join(Join, Option<Score>),
-    /// Find up to `wanted` free permits of the semaphore, or else join its queue.
-    JoinSemaphore {
-        join: Join,
-        permits: u16,
-        wanted: u8,
-    },
-    /// Leave the semaphore's queue.
-    Leave(ClientName),
+    /// Join the queue of the lock or the semaphore.
+    Join(Join),
     /// Check whether the key has the token, and track the key for an invalidation.
     Check,
     /// Read the marker of a job that runs only once. The reply is yes if the key is free.
@@ -142,7 +134,7 @@ impl Action {
     pub(crate) fn is_release(self) -> bool {
         matches!(
             self,
-            Action::Release | Action::ReleaseAndWake(_) | Action::KeepFor(_) | Action::Leave(_)
+            Action::Release | Action::ReleaseAndWake(_) | Action::KeepFor(_)
         )
     }
 
@@ -157,8 +149,7 @@ impl Action {
                 | Action::TakeShared(..)
                 | Action::Release
                 | Action::ReleaseAndWake(_)
-                | Action::Join(..)
-                | Action::JoinSemaphore { .. }
+                | Action::Join(_)
         )
     }
 }
@@ -166,6 +157,12 @@ impl Action {
 impl Command {
     pub(crate) fn new(action: Action, key: Arc<[u8]>, token: Token) -> Arc<Self> {
         Self::with_failover_margin(None, action, key, token)
+    }
+
+    /// Takes the process out of the queue of this lock or permit, and calls the next. It is a release
+    /// with a token that no lock has, so it deletes nothing.
+    pub(crate) fn leave(key: Arc<[u8]>, process: ClientName) -> Arc<Self> {
+        Self::new(Action::ReleaseAndWake(process), key, Token::none(false))
     }
 
     /// A command whose key outlives a lease of this TTL on masters that can fail over.
@@ -248,6 +245,11 @@ impl Command {
     /// The key of the lock's queue of waiting processes.
     pub(crate) fn queue(&self) -> Vec<u8> {
         self.on_server(&key::queue(&self.key))
+    }
+
+    /// The keys of the queue of a lock or a semaphore, and of that queue's calls.
+    pub(crate) fn queue_and_calls(&self, of: &[u8]) -> [Vec<u8>; 2] {
+        [key::queue(of), key::calls(of)].map(|key| self.on_server(&key))
     }
 
     /// Prefixes a key with the server's hash tag, if any.

@@ -33,8 +33,8 @@ pub(crate) struct Eligibility {
 }
 
 impl Eligibility {
-    /// Returns [`Fault::Quarantined`] if this action would grant a lock while the master is in
-    /// quarantine. The command is then not sent.
+    /// Returns [`Fault::Quarantined`] if this action would grant a lock or a turn while the master
+    /// is in quarantine. The command is then not sent.
     pub(crate) fn quarantine_refusal(
         &self,
         action: Action,
@@ -48,6 +48,7 @@ impl Eligibility {
             Action::Swap(ttl, Swap::Resume(..)) => {
                 Fault::quarantine(self.full_quarantine(ttl, server_term, now))
             }
+            Action::Join(join) => self.quarantine_fault(join.ttl, server_term, now),
             Action::TakeFenced(ask) => self.quarantine_fault(ask.ttl, server_term, now),
             _ => None,
         }

@@ -128,23 +128,18 @@ pub(crate) trait Master: Send + Sync {
     /// Whether the server reports changes (`CLIENT TRACKING`) to [checked](Action::Check) keys.
     fn tracks_keys(&self) -> bool;
 
-    /// The connected server, even if it is silent. `None` if the server can't wake this process
-    /// from a lock's queue.
-    fn queue_server(&self) -> Option<queue::QueueServer>;
+    /// Whether the connected server keeps queues for this client, and can call it.
+    fn keeps_queues(&self) -> bool;
 
-    /// The earliest and the latest time that the server's clock can show now, since the Unix epoch.
-    fn server_time(&self) -> Option<(Duration, Duration)> {
-        None
-    }
+    /// A number that all clients give the connected server. `None` if the server is silent, or could
+    /// not grant a lock.
+    fn server_id(&self) -> Option<u64>;
 
-    /// The master's usual longest reply time, after which a caller may try the next master.
+    /// An estimate of the time that the server's clock shows now, since the Unix epoch.
+    fn server_time(&self) -> Option<Duration>;
+
+    /// The master's usual longest reply time, or zero without a responsive connection.
     fn reply_timeout(&self) -> Duration;
-
-    /// Whether the master answers a probe in time. A master that does not reply becomes silent.
-    /// Concurrent callers share one probe. Must be polled in a tokio runtime.
-    fn responds(&self) -> BoxFuture<'_, bool> {
-        Box::pin(std::future::ready(self.outage().is_none()))
-    }
 
     /// Runs a health check, which includes whether this master can vote on a lock with this TTL.
     /// Must be polled in a tokio runtime.
@@ -176,9 +171,6 @@ pub(crate) trait Master: Send + Sync {
         None
     }
 
-    /// Reports that a waiter has timed out while joining a lock's queue on this master.
-    fn report_late_join(&self) {}
-
     /// Reports that a reply is overdue. The master is skipped until it replies again.
     fn report_overdue(&self, need: Need);
 }
@@ -203,16 +195,35 @@ pub(crate) trait Listener: Send + Sync {
     /// changed, and must be read again to be tracked.
     fn on_all_changed(&self);
 
-    /// The lock was released, and this process is next in the lock's queue. Returns whether a local
-    /// task waits for the lock.
-    fn on_woken(&self, key: &[u8]) -> bool;
+    /// It is this process's turn for the key, as far as this master knows. Returns whether a local
+    /// task waits for it or holds it. If not, the process must leave the queue.
+    fn on_called(&self, key: &[u8]) -> bool;
+
+    /// This process must join the key's queue again. Returns whether a local task will do that.
+    fn on_reminded(&self, key: &[u8]) -> bool;
 
     /// Another process waits for a lock that this process holds or held. Returns whether a local
-    /// task holds or awaits the lock, and so will wake the other process.
+    /// task holds or awaits the lock, and so will call the other process.
     fn on_wanted(&self, key: &[u8]) -> bool;
 
-    /// The connection was lost, so this process has lost its places in the master's queues.
+    /// The connection was lost, so the master's calls no longer reach this process.
     fn on_disconnected(&self);
+
+    /// Handles a [message](ClientName::channel) of a queue. If no local task will act on it, calls
+    /// `leave`, which must take the process out of the key's queue on this master.
+    fn on_message(&self, kind: &[u8], key: &[u8], leave: &mut dyn FnMut()) {
+        let is_handled = match kind {
+            b"free" => self.on_called(key),
+            b"join" => self.on_reminded(key),
+            b"wanted" => self.on_wanted(key),
+            _ => true,
+        };
+        if !is_handled {
+            leave();
+            // A task may have joined just now, and lose its entry by that.
+            self.on_reminded(key);
+        }
+    }
 }
 
 /// Begins to connect to one of the masters.
@@ -240,20 +251,18 @@ pub(crate) enum Answer {
     /// The master extended the key, but stays in quarantine for this long. The core decides whether
     /// the reply counts as a vote (S20).
     InQuarantine(Duration),
-    /// The release succeeded, and woke another process that waited for the lock.
+    /// The release succeeded, and another process is due.
     WokeAnother,
     /// The reply to joining a lock's queue, which tells the waiter what to do next.
     Advice(queue::Advice),
     /// The key's value did not meet the command's condition.
     No,
-    /// The read lock was available, but was refused because others wait for the lock.
-    OthersWait,
     /// The reply to [`Action::ReadMarker`] if the marker is committed: the job has already run.
     Committed,
 }
 
 impl Answer {
     pub(crate) fn is_no(self) -> bool {
-        matches!(self, Answer::No | Answer::OthersWait | Answer::Committed)
+        matches!(self, Answer::No | Answer::Committed)
     }
 }

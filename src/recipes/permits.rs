@@ -34,7 +34,7 @@ use crate::lease::{LeaseState, monitor};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::waiting::progress::WaitProgress;
-use crate::waiting::{self, Contender, Failure, explain_refusal};
+use crate::waiting::{self, Contender, Failure, Trigger, explain_refusal};
 
 /// The kind of request that asks for several permits of a semaphore; see [`Request::some_of`].
 #[derive(Clone, Copy, Debug)]
@@ -296,7 +296,7 @@ impl<'a> PermitCollector<'a> {
             // permits. A permit may look free only because it was just released, and the waiter
             // that the release woke has not taken it yet.
             let defers_to_waiters =
-                progress.may_queue_untried() && self.semaphore.has_waiters().await;
+                progress.may_queue_untried() && self.semaphore.has_waiters(has_waited).await;
             if !defers_to_waiters && missing() > 1 {
                 self.try_free_permits(held, missing(), progress).await;
             }
@@ -352,7 +352,10 @@ impl<'a> PermitCollector<'a> {
         free.truncate(most);
         for batch in free.chunks(MAX_CONCURRENT_ROUNDS) {
             let attempts = batch.iter().map(|number| async {
-                let won = self.semaphore.try_permit(*number, None, progress).await;
+                let won = self
+                    .semaphore
+                    .try_permit(*number, Trigger::First, None, progress)
+                    .await;
                 won.map(|lease| self.add_permit(held, lease)).is_ok()
             });
             if !join_all(attempts).await.contains(&true) {

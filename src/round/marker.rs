@@ -65,7 +65,13 @@ impl Marker {
         let command = self.read();
         let mut reads = Replies::send(masters, &command);
         let mut round = AcquireRound::new(quorum, self.terms, reads.started());
-        let verdict = round::run(&mut round, &mut reads, limit, &mut AcceptSplitVote).await;
+        let verdict = round::run(
+            &mut round,
+            &mut reads,
+            limit,
+            &mut AcceptSplitVote::default(),
+        )
+        .await;
         reads.log_verdict("check that no marker exists", &self.key, verdict);
         let has_copy = |reads: &Replies| !reads.committed().is_empty();
         if !quorum.is_blocked_by(reads.unanswered().len()) {

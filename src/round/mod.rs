@@ -19,10 +19,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use self::replies::Replies;
-use crate::core::{Operation, Round, Tally, Vote};
+use crate::core::{MasterSet, Operation, Round, Tally, Vote};
 use crate::master::Need;
 use crate::runtime::timeout::within;
-use crate::settings::timing::SHORT_TIMEOUT;
+use crate::settings::timing::{SHORT_TIMEOUT, SHORTEST_SPLIT_GRACE};
 
 /// How a round treats the masters' replies.
 pub(crate) trait VoteCounter {
@@ -38,6 +38,11 @@ pub(crate) trait VoteCounter {
         false
     }
 
+    /// Whether this split vote of a quorum is not worth the replies of slow masters.
+    fn is_impatient(&self, _: &Tally) -> bool {
+        false
+    }
+
     /// Turns one master's reply into its vote.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
         replies.vote(master)
@@ -50,10 +55,19 @@ pub(crate) trait VoteCounter {
 }
 
 /// Accepts a split vote. Used by attempts to acquire.
-pub(crate) struct AcceptSplitVote;
+#[derive(Default)]
+pub(crate) struct AcceptSplitVote {
+    /// The masters that should grant the lock. If one of them refuses, a rival has come between, and
+    /// both would keep the lock idle while they wait for a slow master.
+    pub(crate) expected: MasterSet,
+}
 
 impl VoteCounter for AcceptSplitVote {
     const ACCEPTS_SPLIT_VOTE: bool = true;
+
+    fn is_impatient(&self, tally: &Tally) -> bool {
+        !tally.no().intersection(self.expected).is_empty()
+    }
 
     /// Gives up on overdue masters once those whose connections broke are back, and would complete
     /// the quorum. The request's next attempt asks them over their new connections (P2).
@@ -81,7 +95,8 @@ impl<F: FnMut(&Replies, usize) -> Vote> VoteCounter for F {
 ///
 /// - One that is known to be silent or unreachable was skipped. It is asked as soon as the others
 ///   can't decide, or are late.
-/// - After the short timeout, a split vote of a quorum is final if the counter accepts it.
+/// - After the short timeout, a split vote of a quorum is final if the counter accepts it. An
+///   impatient counter waits only as long again as that quorum took.
 pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
     round: &mut Round<O>,
     replies: &mut Replies,
@@ -89,6 +104,7 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
     counter: &mut B,
 ) -> O::Verdict {
     let short = replies.short_timeout();
+    let mut is_hurried = false;
     // Whole milliseconds, because timers round up.
     let halfway = Duration::from_millis((limit / 2).as_millis() as u64);
     let mut waited = Duration::ZERO;
@@ -99,8 +115,13 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
             .filter(|mark| *mark > waited)
             .fold(limit, Duration::min);
         let time = until - mem::replace(&mut waited, until);
-        let count =
-            |context: &mut Context<'_>| poll(round, replies, counter, until > short, context);
+        let count = |context: &mut Context<'_>| {
+            let polled = poll(round, replies, counter, until > short, context);
+            let tally = round.tally();
+            is_hurried =
+                polled.is_pending() && has_enough::<B>(tally, 0) && counter.is_impatient(tally);
+            if is_hurried { Poll::Ready(()) } else { polled }
+        };
         if within(time, count).await.is_some() {
             break;
         }
@@ -129,6 +150,16 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
         if waited >= limit {
             break;
         }
+    }
+    if is_hurried {
+        let took = replies.elapsed();
+        let grace = took
+            .max(SHORTEST_SPLIT_GRACE)
+            .min(limit.saturating_sub(took));
+        within(grace, |context| {
+            poll(round, replies, counter, false, context)
+        })
+        .await;
     }
     if !round.is_decided() {
         replies.time_out();

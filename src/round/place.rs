@@ -1,16 +1,16 @@
 //! One task's place in the [local queue](LocalQueue) of a lock. The queue decides who is next; this
 //! file sends the commands that follow from it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::time::timeout_at;
 
 use crate::coordinator::Masters;
-use crate::coordinator::local_queue::{Access, LocalQueue, Successor, Task, Turn, WakeSource};
+use crate::coordinator::local_queue::{Access, LocalQueue, Remainder, Successor, Task, Turn};
 use crate::core::Lease;
 use crate::format::permits;
-use crate::format::token::Token;
-use crate::master::{Action, Command};
+use crate::master::Command;
 
 /// A place in a local queue. Dropping it lets the next task go ahead, or else the next process.
 pub(crate) struct Place {
@@ -95,53 +95,54 @@ impl Place {
             .unwrap_or(Successor::WokenByMaster)
     }
 
+    /// Takes this process out of the masters' queues, while the task backs off.
+    pub(crate) fn leave_masters(&self) {
+        let begin = |queue: &mut LocalQueue| {
+            let is_head = queue.is_head(self.task.arrival);
+            is_head.then(|| queue.begin_backoff())
+        };
+        self.pass_on(self.with_queue(begin).flatten().unwrap_or_default());
+    }
+
     /// Leaves the local queue. The last task to leave also takes this process out of the masters'
-    /// queues, and passes unused offers of permits on to other processes.
-    fn leave(&mut self, must_wake_next: bool) {
+    /// queues.
+    fn leave(&mut self, must_call_next: bool) {
         self.has_left = true;
-        let queues = &self.masters.local_queues;
-        let remainder = queues
-            .leave(&self.key, self.task.arrival)
-            .unwrap_or_default();
-        if !must_wake_next && !remainder.others_may_wait && remainder.offered_permits.is_empty() {
+        let remainder = self
+            .masters
+            .local_queues
+            .leave(&self.key, self.task.arrival);
+        let mut remainder = remainder.unwrap_or_default();
+        remainder.others_may_wait |= must_call_next;
+        self.pass_on(remainder);
+    }
+
+    /// Leaves the masters' queues, which then call the next process. For a semaphore they do so for each
+    /// permit that they had promised to this one.
+    fn pass_on(&self, remainder: Remainder) {
+        if !remainder.others_may_wait {
             return;
         }
-        match self.task.access {
-            Access::OneOf(_) => {
-                self.notify_masters(Action::Leave(self.task.client), self.key.clone());
-                for number in remainder.offered_permits {
-                    self.wake_next_process(permits::permit(&self.key, number));
+        let calls = remainder.calls.latest.iter();
+        let mut numbers = BTreeSet::from_iter(calls.map(|call| call.number));
+        if numbers.is_empty() {
+            numbers.insert(0);
+        }
+        for number in numbers {
+            let key = match self.task.access {
+                Access::OneOf(_) => permits::permit(&self.key, number),
+                Access::Exclusive | Access::Shared => self.key.clone(),
+            };
+            let leave = Command::leave(key, self.task.client);
+            for master in &self.masters.all {
+                if master.keeps_queues() || master.is_connecting() {
+                    master.send_unawaited(&leave);
                 }
             }
-            Access::Exclusive | Access::Shared => self.wake_next_process(self.key.clone()),
         }
-        if !must_wake_next {
-            // Another thread may have started a new local queue and joined a master's queue before
-            // the commands above were sent. They cancel that join, so wake the new head to repeat
-            // it.
-            let has_joined = |source| source != WakeSource::NotJoined;
-            queues.notify(&self.key, has_joined, has_joined);
-        }
-    }
-
-    /// Wakes the next process, by sending a release with a token that no lock has. That deletes
-    /// nothing.
-    fn wake_next_process(&self, key: Arc<[u8]>) {
-        self.notify_masters(Action::ReleaseAndWake(self.task.client), key);
-    }
-
-    fn notify_masters(&self, action: Action, key: Arc<[u8]>) {
-        let command = Command::new(action, key, Token::none(false));
-        for master in &self.masters.all {
-            let has_queue = || {
-                master
-                    .queue_server()
-                    .is_some_and(|its| !its.is_only_for_fair_requests)
-            };
-            if matches!(action, Action::ReleaseAndWake(_)) || has_queue() {
-                master.send_unawaited(&command);
-            }
-        }
+        // Another thread may have joined for the next task just before, and has now lost that entry.
+        let queues = &self.masters.local_queues;
+        queues.on_reminded(self.task.client, &self.key);
     }
 
     /// Calls `visit` with the lock's local queue. The queue may be gone if this task was dropped
@@ -150,34 +151,32 @@ impl Place {
         self.masters.local_queues.with_queue(&self.key, visit)
     }
 
-    /// Called before the release is sent. Returns whether the release must wake another process.
-    /// `was_refused`: some master did not grant the lock to this holder.
-    pub(super) fn prepare_release(&self, was_refused: bool) -> bool {
-        let wakes = match self.choose_successor() {
-            Successor::LocalTask => false,
-            Successor::WokenByMaster => true,
-            // A waiter finds the holder through the token in the key. A master that refused this
-            // holder lacks its token, so waiters that queue there could not announce themselves.
-            Successor::Nobody => was_refused,
-        };
+    /// Called before the release is sent. Returns whether the release must call another process.
+    pub(super) fn prepare_release(&self) -> bool {
         // Waiters for a semaphore don't notify the holders of its permits, so a permit's release
-        // always wakes.
-        wakes || permits::parse_key(&self.key).is_some()
+        // always calls.
+        self.choose_successor() == Successor::WokenByMaster || self.is_permit()
     }
 
     /// Called once the release is queued on all connections. Lets the next task try.
     pub(super) fn finish_release(mut self, is_min_hold: bool) {
-        // Such a release wakes nobody, but the next process must learn when the minimum hold ends.
-        if is_min_hold && self.with_queue(LocalQueue::take_wake_up_due) == Some(true) {
-            self.wake_next_process(self.key.clone());
+        let is_permit = self.is_permit();
+        // Such a release calls nobody, but the next process must learn when the minimum hold ends.
+        if is_min_hold {
+            let others_may_wait = self.with_queue(LocalQueue::take_wake_up_due) == Some(true);
+            self.pass_on(Remainder {
+                others_may_wait: others_may_wait || is_permit,
+                ..Remainder::default()
+            });
         }
         self.leave(false);
-        if permits::parse_key(&self.key).is_some() {
-            let has_no_queue = |source| source == WakeSource::Backoff;
-            self.masters
-                .local_queues
-                .notify(&self.key, |_| false, has_no_queue);
+        if is_permit {
+            self.masters.local_queues.on_released(&self.key);
         }
+    }
+
+    fn is_permit(&self) -> bool {
+        permits::parse_key(&self.key).is_some()
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::record::{PendingRelease, Retries};
 use crate::core::{MasterSet, Refusal, ReleaseRound, ReleaseVerdict, Ttl};
-use crate::format::permits;
+use crate::format::token::ClientName;
 use crate::master::{Action, Command, Confirmations, LateReplies, UnconfirmedRelease};
 use crate::round::claim::{Claim, Sent};
 use crate::round::replies::Replies;
@@ -77,30 +77,21 @@ impl Claim {
     ) -> Release {
         let place = sent.place.take();
         let queues = &masters.local_queues;
-        let keeps_order =
-            || queues.with_queue(&self.key, |queue| queue.keeps_order()) == Some(true);
-        let wakes = || match (&place, refusal) {
+        let caller = || match (&place, refusal) {
             // If the request's connections have ended, waiters could not notify this holder, so
             // assume that there are some.
             (Some(place), _) => {
-                place.prepare_release(!sent.takes.refused().is_empty())
-                    || !Arc::ptr_eq(masters, &self.masters)
+                let calls = place.prepare_release() || !Arc::ptr_eq(masters, &self.masters);
+                calls.then_some(self.masters.name)
             }
-            // This process may still be in the semaphore's queue. It would offer the permit to
-            // itself, and fail again at once.
-            (None, Some(Refusal::NoQuorum)) => {
-                permits::parse_key(&self.key).is_none() && !keeps_order()
-            }
-            // The holder wakes the waiters. But a refused read lock may have been the last key on a
-            // master.
-            (None, Some(Refusal::Taken)) => self.token().is_shared() && !keeps_order(),
-            // A fair task keeps this process's place in the queue, and its join wakes the first.
-            (None, _) => !keeps_order(),
+            // The key of a failed attempt may have kept a master from calling a waiter.
+            (None, Some(_)) => (!sent.takes.agreed().is_empty()).then_some(ClientName::NOBODY),
+            // If this process is in the masters' queues, then it is there for another task.
+            (None, None) => Some(ClientName::NOBODY),
         };
         let action = match pending.keep_for {
             Some(min_hold) => Action::KeepFor(min_hold),
-            None if wakes() => Action::ReleaseAndWake(self.masters.name),
-            None => Action::Release,
+            None => caller().map_or(Action::Release, Action::ReleaseAndWake),
         };
         if self.token().is_shared() {
             pending.record_shared();

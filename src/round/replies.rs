@@ -374,23 +374,18 @@ impl Replies {
         self.select(|slot| slot.answer().is_some_and(Answer::is_no))
     }
 
-    /// Whether this master replied that others wait for the lock.
-    pub(crate) fn others_wait_at(&self, master: usize) -> bool {
-        matches!(self.slots[master].answer(), Some(Answer::OthersWait))
-    }
-
     /// Whether another process was woken.
     pub(crate) fn has_woken_another(&self) -> bool {
         let mut slots = self.slots.iter();
         slots.any(|slot| matches!(slot.answer(), Some(Answer::WokeAnother)))
     }
 
-    /// What a master advised a waiter to do.
-    pub(crate) fn advice(&self) -> Option<Advice> {
-        self.slots.iter().find_map(|slot| match slot.answer() {
-            Some(Answer::Advice(advice)) => Some(advice),
+    /// This master's reply to a join.
+    pub(crate) fn advice(&self, master: usize) -> Option<Advice> {
+        match self.slots[master].answer()? {
+            Answer::Advice(advice) => Some(advice),
             _ => None,
-        })
+        }
     }
 
     /// The masters that were skipped because they are silent.

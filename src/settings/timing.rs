@@ -14,9 +14,10 @@
 //! | long | masters that the verdict needs | a tenth of the TTL, at most 1 s; at least the short timeout | `Masters::long_timeout` |
 //! | round | most rounds of a request, such as a read while it waits | the long timeout; if the request waits for a holder, no more than the rest of its wait; at least the short timeout | `WaitProgress::round_timeout` |
 //! | vote | the votes of an attempt | like the round timeout, but never beyond the validity | `attempt/timeouts.rs` |
-//! | overdue | a reply that a round or a queue's waiter needs, before its master counts as silent | 50 ms, or the reply timeout if that is more. Rounds still ask that master until it lags by `master_timeout`. | `Replies::report_overdue`, `Link::responds` |
-//! | join | the master that keeps a lock's queue | its reply timeout, and at least the short timeout up to 100 ms; longer for a fair request | `coordinator/queue_master.rs` |
-//! | queue master | that master's reply after the votes are counted | as for a join for a read lock, and two reply timeouts in a tie, within the round timeout and half of the validity | `attempt/timeouts.rs` and its callers |
+//! | overdue | a reply that a round needs, before its master counts as silent | 50 ms, or the reply timeout if that is more. Rounds still ask that master until it lags by `master_timeout`. | `Replies::report_overdue` |
+//! | split | the other masters, once a quorum has split its votes on a first attempt or a turn | as long as that quorum took, and at least 1 ms | `round::run` |
+//! | join | a quorum of replies to a waiter's join | 2 s; for a fair request's last question, the rest of its wait and at least 200 ms | `waiting/waiter.rs` |
+//! | tie-breaker | that master's reply after the votes are counted | two reply timeouts, within the round timeout and half of the validity | `attempt/tie.rs` |
 //! | marker | a master that may have the only copy of a marker | 1 s, or `master_timeout`; at least the short timeout. From 1 s on, a trial gets a third of it. | `round/marker.rs`, `Liveness::is_catching_up` |
 //! | background | an extension or repair by the monitor | the long timeout, or a quarter of the remaining lease if that is more; it ends at least 5 ms before the lease | `background_timeout` in `lease/extend.rs` |
 //! | check | the monitor's question whether a key is still there | the short timeout, within a quarter of the remaining lease | `lease/monitor/check.rs` |
@@ -79,7 +80,10 @@ pub(crate) const LONGEST_BACKLOG_ALLOWANCE: Duration = secs(2);
 /// The pause before the second and later retries in a tie. Most ties are over by then.
 pub(crate) const TIE_PAUSE: Duration = ms(1);
 
-/// The same pause for a request that keeps being refused. Two of these cover a whole tie-break on
+/// The least time that a split vote waits for the other masters.
+pub(crate) const SHORTEST_SPLIT_GRACE: Duration = ms(1);
+
+/// The pause in a tie for a request that keeps being refused. Two of these cover a whole tie-break on
 /// near masters.
 pub(crate) const LONG_TIE_PAUSE: Duration = SCHEDULING_DELAY;
 
@@ -331,59 +335,32 @@ pub(crate) const CONNECT_POLL: Duration = ms(250);
 /// have deleted the lock, the task at the head of the queue may not be polled.
 pub(crate) const POLL_INTERVAL: Duration = secs(1);
 
-/// Between its polls, a waiter probes the queue's master after half of the time that it has queued,
-/// but no sooner than this. A short wait thus notices a hang soon, and a long wait sends only six
-/// probes.
-pub(crate) const SHORTEST_PROBE_PAUSE: Duration = ms(100);
-
-/// How long the result of such a probe serves the waiters for other locks.
-pub(crate) const PROBE_SHARED_FOR: Duration = ms(25);
-
 /// While an incident lasts, the number of its repeated warnings is logged this often.
 pub(crate) const INCIDENT_SUMMARY_INTERVAL: Duration = secs(60);
 
 /// An incident ends after this long without a warning.
 pub(crate) const INCIDENT_ENDS_AFTER: Duration = secs(10);
-
-/// The rate limit for wake-ups from `CLIENT TRACKING`: on average one per interval, with short
-/// bursts. Each wake-up costs five commands.
-pub(crate) const TRACKING_INTERVAL: Duration = ms(100);
-pub(crate) const TRACKING_BURST: Duration = TRACKING_INTERVAL.saturating_mul(5);
-
 /// How long a lock counts as contended after other processes waited for it. An immediate attempt
 /// within this time would overtake the process that was just woken.
 pub(crate) const CONTENDED_FOR: Duration = ms(100);
 
-/// A process that has followed others to a semaphore's queue forgets that master after this time
-/// without a wait for a permit.
-pub(crate) const FOLLOWED_FOR: Duration = ms(10_000);
-
-/// If a semaphore's queue is farther than this, a request that has waited for long repeats its first
-/// join after this time.
-pub(crate) const SECOND_JOIN_DELAY: Duration = ms(20);
-
 /// How long a live process may take to react to a wake-up, plus the time for its round.
 pub(crate) const WAKE_REACTION: Duration = ms(200);
 
-/// A waiter gives the reply to its join the short timeout, but no more than this unless its master
-/// usually takes longer. Then it queues on the next master.
-pub(crate) const JOIN_TIMEOUT: Duration = ms(100);
+/// How long a waiter waits for a quorum to answer its join. A shorter stall keeps the order. After this
+/// time, the waiter makes attempts, which report the outage.
+pub(crate) const JOIN_TIMEOUT: Duration = secs(2);
 
-/// The longest round trip that distance usually explains. A master that takes longer than this, and
-/// much longer than a quorum, counts as sick even for a client that has never known it faster.
-pub(crate) const LONGEST_DISTANCE: Duration = ms(300);
+/// How long a waiter may take to react to a master's call, and then to a reminder, before it loses its
+/// place. That allows for a round trip of 300 ms.
+pub(crate) const REACTION_TIME: Duration = ms(400);
 
-/// How long a fair request waits for a master, or for a woken process, before it goes on without
-/// them and loses the order. That allows for a round trip of 300 ms.
-pub(crate) const FAIR_PATIENCE: Duration = ms(400);
+/// The longest pause between the polls of a first waiter whose holder will not call it.
+pub(crate) const LONGEST_UNANNOUNCED_POLL: Duration = ms(200);
 
-/// The same for a master without which there is no quorum. After this time, a fair request makes
-/// attempts, which report the outage.
-pub(crate) const FAIR_PATIENCE_WITHOUT_QUORUM: Duration = secs(2);
-
-/// A waiter that keeps being passed over joins the queues of all masters once it has waited this
-/// long. In a shorter wait, it may only have lost two races.
-pub(crate) const PASSED_OVER_FOR: Duration = ms(500);
+/// A waiter corrects its time of arrival if its estimate of the masters' clocks changes by more than
+/// this, as when it has first read them, or they were set.
+pub(crate) const ARRIVAL_TOLERANCE: Duration = ms(20);
 
 /// For how long the tasks of a process hand a lock to one another before another process is woken:
 /// about ten hand-overs of a short section.
@@ -454,7 +431,7 @@ mod tests {
         let line = |name, time: Duration| format!("local {name} = {}\n", time.as_millis());
         let queue = include_str!("../master/scripts/format/queue.lua");
         assert!(queue.contains(&line("POLL_INTERVAL", POLL_INTERVAL)));
-        let fair = include_str!("../master/scripts/join/fair.lua");
-        assert!(fair.contains(&line("SCHEDULING_DELAY", SCHEDULING_DELAY)));
+        let rule = include_str!("../master/scripts/queue/rule.lua");
+        assert!(rule.contains(&line("REACTION_TIME", REACTION_TIME)));
     }
 }

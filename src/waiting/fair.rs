@@ -1,10 +1,10 @@
 //! A *fair* request is served in order of arrival across processes (P3). Three rules do that:
 //!
-//! 1. It joins the master's queue before each attempt, and tries only if that master says that the
-//!    lock is free and nobody is ahead, or if it is first and has just been woken (`state.rs`).
-//! 2. While it waits, a release in its process wakes no other process. The next task joins instead,
-//!    which gives the process that task's place, and wakes whoever is first then
-//!    (`coordinator/local_queue.rs`, `join/fair.lua`).
+//! 1. It joins the masters' queues before each attempt, with the time at which it was made
+//!    (`waiter.rs`).
+//! 2. While it waits, a release in its process calls no other process. The next task joins instead,
+//!    which gives the process that task's place, and calls whoever is first then
+//!    (`coordinator/local_queue.rs`).
 //! 3. It sends no attempt out of turn, as at the end of its wait. This file refuses those.
 
 use std::slice;
@@ -24,18 +24,13 @@ use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
 use crate::runtime::log::log;
 
-/// Warns, once for each set of connections, if the masters work but none can keep a queue.
+/// Warns, once for each set of connections, if the masters work but too few can keep a queue.
 pub(super) fn warn_if_unordered(masters: &Masters) {
     let has_no_queue = |master: &Arc<dyn Master>| {
-        master.can_vote() && !master.is_connecting() && master.queue_server().is_none()
+        master.can_vote() && !master.is_connecting() && !master.keeps_queues()
     };
     let without_queue = masters.all.iter().filter(|master| has_no_queue(master));
-    let has_any_queue = masters
-        .all
-        .iter()
-        .any(|master| master.queue_server().is_some());
-    if masters.settings.quorum.is_met_by(without_queue.count())
-        && !has_any_queue
+    if masters.settings.quorum.is_blocked_by(without_queue.count())
         && !masters
             .local_queues
             .has_warned_of_order
@@ -43,7 +38,7 @@ pub(super) fn warn_if_unordered(masters: &Masters) {
     {
         log!(
             WARN,
-            "fair requests are served in no order, because no master can wake this process: allow +subscribe +publish &redquorum:*, on servers with scripts and RESP3"
+            "fair requests are served in no order, because too few masters can wake this process: allow +subscribe +publish &redquorum:*, on servers with scripts and RESP3"
         );
     }
 }

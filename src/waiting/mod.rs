@@ -16,9 +16,15 @@
 //! a delay that `undecided.rs` draws, whatever the `Retry` says.
 //!
 //! A refused request waits in two queues: the *local queue* of this process's tasks
-//! (`coordinator/local_queue.rs`), and the queue of processes on one master. The first task of the
-//! local queue, its *head*, *joins* the master's queue for all the tasks. Both queues are hints
-//! (S19): they decide who tries when, never who holds the lock.
+//! (`coordinator/local_queue.rs`), and the queue of processes, of which every master has a copy. The
+//! first task of the local queue, its *head*, *joins* the masters' queues for all the tasks. Both queues
+//! are hints (S19): they decide who tries when, never who holds the lock.
+//!
+//! A new request normally makes an attempt before it joins. But a request for an exclusive lock or
+//! a permit joins first if, within the last 100 ms, its process has released the lock after meeting
+//! other processes, or has given up waiting (`coordinator/local_queues.rs`). Without this rule, a
+//! request that is cancelled and made again would overtake them. `try_once` and the last attempt of
+//! a wait ignore the queue, unless the request is fair.
 //!
 //! Tags such as S11 and P3 name rules in `docs/specification.md`.
 //!
@@ -28,12 +34,8 @@
 //! | `recount.rs`, `undecided.rs`, `leftovers.rs` | find the evidence that it asks for: before the attempt's key is released, after that, and once the request has released all its locks |
 //! | `admission.rs`, `waves.rs` | delay attempts while the masters or the client are overloaded |
 //! | `turn.rs` | the wait between two attempts, in the queues or in a backoff |
-//! | `steps.rs` | the steps that a waiting request can take |
-//! | `state.rs` | pure functions that choose the next of those steps |
-//! | `waiter.rs` | carries those steps out, between two attempts |
-//! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
-//! | `passed_over.rs` | when a waiter joins the queues of all masters |
-//! | `follow.rs` | keeps the processes that wait for a semaphore in one queue |
+//! | `waiter.rs` | a waiter's story: it joins the masters' queues, and sleeps until a quorum calls it |
+//! | `calls.rs` | the pure function that says what the masters' replies and calls mean |
 //! | `fair.rs` | requests that are served in order of arrival |
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `restart.rs` | starts a request again that has given its locks up, or has met an outage with `fail_if_busy` |
@@ -43,20 +45,16 @@
 //! | `progress.rs` | how much of those limits a request has used, and when it gives up |
 
 pub(crate) mod admission;
+mod calls;
 mod fair;
-mod follow;
-mod join;
 mod leftovers;
 mod limits;
 pub(crate) mod marker;
 mod outage;
 mod paced;
-mod passed_over;
 pub(crate) mod progress;
 mod recount;
 mod restart;
-mod state;
-mod steps;
 mod turn;
 mod undecided;
 mod verdict;
@@ -74,8 +72,9 @@ pub(crate) use self::restart::Failure;
 pub(crate) use self::undecided::UndecidedRetries;
 pub(crate) use self::verdict::Verdict;
 use self::waiter::Waiter;
+use crate::coordinator::Masters;
 pub(crate) use crate::coordinator::local_queue::Access;
-use crate::core::Vote;
+use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
@@ -108,21 +107,35 @@ pub(crate) trait Contender: Sync {
 /// Why an attempt is made now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trigger {
-    /// The request is new, or repeats an attempt that did not show whether the lock is free.
+    /// The request is new.
     First,
-    /// The request was woken, is polling, or has reached the end of its wait.
+    /// The request repeats an attempt that did not show whether the lock is free.
+    Repeat,
+    /// The request has backed off, must use up an attempt, or has reached the end of its wait.
     Retry,
-    /// The lock may be free, but none of the processes that queue for it on a master was woken. A
-    /// reader normally gives way to those processes. This attempt must not, or nobody would take
-    /// the lock.
-    IgnoringQueue,
-    /// The request was told that the semaphore permit with this number is free. That *offer* comes
-    /// from the permit's release, or from a master's reply when the request joins its queue.
-    Permit {
-        number: u16,
-        /// The request has already lost several offered permits to other clients.
-        keeps_losing: bool,
+    /// It is the request's turn: these masters have called it, or a task of its process has handed the
+    /// lock over. For a semaphore, they have named this permit.
+    Called {
+        callers: MasterSet,
+        permit: Option<u16>,
     },
+}
+
+impl Trigger {
+    fn called_by(callers: MasterSet) -> Self {
+        let permit = None;
+        Self::Called { callers, permit }
+    }
+
+    /// The masters that should grant the attempt. If one of them refuses and the votes are split, the
+    /// attempt does not wait for slow masters.
+    pub(crate) fn expected(self, masters: &Masters) -> MasterSet {
+        match self {
+            Self::First => masters.every(),
+            Self::Called { callers, .. } => callers,
+            Self::Repeat | Self::Retry => MasterSet::EMPTY,
+        }
+    }
 }
 
 /// Acquires the lock: makes a first attempt unless other tasks of this process are ahead, and then
@@ -166,17 +179,6 @@ pub(crate) async fn acquire<C: Contender>(
             Err(error) => refused = Some(error),
         }
     }
-    if let (Access::OneOf(_), Some(LockError::Taken { report, .. })) =
-        (contender.access(), &refused)
-        && report.count(Vote::Yes) > 0
-    {
-        // Wake this process's first waiter, so that it looks for a free permit again. The failed
-        // attempt had its token in the permit's key on some masters for a moment, and the holder
-        // may have released the permit in that moment. A release normally tells a waiter that the
-        // permit is free, but not if the key has another token. So the permit may be free with no
-        // waiter told.
-        masters.local_queues.on_released(key);
-    }
     retry_until_acquired(contender, &mut place, &mut refused, progress).await
 }
 
@@ -191,8 +193,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     refused: &mut Option<LockError>,
     progress: &WaitProgress,
 ) -> Result<Arc<LeaseState>, LockError> {
-    let Target { masters, key, .. } = contender.target();
-    let mut waiter = Waiter::new(masters, key, contender.access());
+    let mut waiter = Waiter::new(contender, progress);
+    let mut memory = turn::Memory::default();
     let mut undecided = UndecidedRetries::default();
     paced::continue_pause(refused, progress);
     loop {
@@ -206,7 +208,7 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         let (trigger, _slot) = match (verdict, &*refused) {
             (Verdict::Undecided, Some(error)) => {
                 sleep(undecided.delay_before_repeat(contender, error, progress)).await;
-                (Trigger::First, None)
+                (Trigger::Repeat, None)
             }
             // The caller releases the request's other locks. If the masters are away, `restart.rs`
             // then backs off, and starts the request again.
@@ -215,13 +217,23 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
             }
             // The waiter queues for a busy lock, and backs off if the masters are away. It fails if
             // its wait is over, as that of `try_once` is from the start.
-            _ => turn::wait(contender, &mut waiter, place, refused, progress).await?,
+            _ => {
+                turn::wait(
+                    contender,
+                    &mut waiter,
+                    &mut memory,
+                    place,
+                    refused,
+                    progress,
+                )
+                .await?
+            }
         };
 
         // 3. Try again, unless that would take a fair request past others.
         if progress.limits.is_fair
-            && let Some(place) = &*place
-            && waiter.is_behind(place).await
+            && trigger == Trigger::Retry
+            && Box::pin(waiter.is_behind(place)).await
         {
             *refused = Box::pin(fair::refuse_out_of_turn(contender, progress)).await;
             if refused.is_some() {

@@ -34,7 +34,7 @@ pub(super) async fn until_next_attempt(
 ) -> Trigger {
     let mut until_free = pin!(async {
         loop {
-            let trigger = waiter.until_next_attempt(place, progress).await;
+            let trigger = waiter.until_next_attempt(place).await;
             if is_free(contender, waiter, progress).await {
                 return trigger;
             }
@@ -78,8 +78,7 @@ pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<Pac
 /// Reads the key, and returns whether this request could get the lock on a quorum of voting
 /// masters.
 ///
-/// Like a refused attempt, the read also tells `waiter` on which masters the lock is taken, or that
-/// no quorum has answered. From that, `waiter` chooses the master on which it queues.
+/// Like a refused attempt, the read also tells `waiter` whether a quorum has answered.
 async fn is_free(
     contender: &impl Contender,
     waiter: &mut Waiter<'_>,
@@ -117,7 +116,6 @@ async fn is_free(
     let mut reading = Reading::new(masters, masters.every(), query);
     let deciding = reading.decide(has_free_key);
     let is_decided = timeout(query.timeout, deciding).await.is_ok();
-    let refusers = reading.masters_with_only(|content| !has_room(content));
-    waiter.record_refusers(reading.has_quorum().then_some(refusers));
+    waiter.record_quorum(reading.has_quorum());
     is_decided && has_free_key(&reading)
 }

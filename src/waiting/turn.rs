@@ -1,23 +1,19 @@
 //! The wait of a refused request for its next attempt.
 //!
 //! Redlock retries after a random delay, so that rivals don't keep splitting the votes. Here the
-//! delay depends on whether a master can tell the waiter when to try:
+//! delay depends on whether the masters can tell the waiter when to try:
 //!
-//! - **Woken by a queue**, the usual case when the lock is taken. The waiter joins a queue on one
-//!   master, and sleeps until the release wakes it. If that master says that the lock is free and
-//!   nobody is ahead, it tries at once. No jitter is drawn: a release wakes only the first process,
-//!   and the same master breaks ties. In case a wake-up is lost or the holder dies, the waiter also
-//!   polls that master, about once a second.
-//! - **Jittered backoff**, in `Waiter::back_off`, when no queue can help. That is so if the attempt
-//!   failed for a reason other than a holder (such as no quorum), or if no master keeps a queue for
-//!   this client. It is also so after three attempts in a row have failed although the queue's
-//!   master had reported the lock free.
+//! - **Called by the queues**, the usual case when the lock is taken (`waiter.rs`). No jitter is
+//!   drawn, because a release calls only the first process. In case a call is lost or the holder dies,
+//!   the waiter also polls, about once a second.
+//! - **Jittered backoff**, in `Waiter::back_off`, when the queues can't help. That is so if the attempt
+//!   failed for a reason other than a holder (such as no quorum), or if too few masters keep a queue
+//!   for this client.
 //! - **Both**, if the user has set the number of attempts and the backoff (a *paced* request). It
-//!   tries after each jittered backoff unless others are ahead, and earlier if it is woken and
+//!   tries after each jittered backoff unless others are ahead, and earlier if it is called and
 //!   finds the lock free.
 //!
-//! A holder that uses another library wakes nobody. The waiter then asks the queue's master to
-//! report changes of the key (`CLIENT TRACKING`), or else polls that master after each jittered
+//! A holder that uses another library calls nobody, so the first waiter polls after each jittered
 //! backoff. `WaitLimits::jittered_backoff` draws all these delays.
 //!
 //! Of the tasks of one process, only the head of the local queue does all this. The other tasks
@@ -33,12 +29,23 @@ use super::{Contender, Place, Trigger, add_key_details_to_error, admission, pace
 use crate::coordinator::lock_status::RefusalKind;
 use crate::error::LockError;
 use crate::lease::target::Target;
+use crate::settings::timing::POLL_INTERVAL;
+
+/// What [`wait`] keeps from one attempt to the next.
+#[derive(Default)]
+pub(super) struct Memory {
+    /// The request's position in the local queue, once it has had one.
+    position: Option<u64>,
+    /// When the key was last checked for an application's data.
+    key_checked_at: Option<Instant>,
+}
 
 /// Counts the refusal, and waits until the next attempt is due. Returns the reason for that attempt,
 /// and the slot that it must hold. Returns an error if the request must give up instead.
 pub(super) async fn wait<'a>(
     contender: &'a impl Contender,
     waiter: &mut Waiter<'_>,
+    memory: &mut Memory,
     place: &mut Option<Place>,
     refused: &mut Option<LockError>,
     progress: &WaitProgress,
@@ -47,15 +54,19 @@ pub(super) async fn wait<'a>(
 
     // 1. Give up if the time or the attempts are used up, or if waiting can't help. For example,
     //    waiting can't help if the key holds an application's data, so check the key first.
-    if let Some(error) = &*refused
+    if waiter.take_doubt_of_key()
+        && matches!(refused, Some(LockError::Taken { .. }))
         && !progress.left().is_zero()
-        && waiter.take_due_key_check(error)
+        && memory
+            .key_checked_at
+            .is_none_or(|at| at.elapsed() >= POLL_INTERVAL)
     {
+        memory.key_checked_at = Some(Instant::now());
         Box::pin(check_key_is_a_lock(contender, progress, refused)).await;
     }
     let refusal_kind = refused.as_ref().and_then(kind_of_refusal);
     if let Some(error) = refused.take() {
-        waiter.record_refusal(&error);
+        waiter.record_refusal(&error, place.as_ref());
         record_refusal_and_check_limits(error, place.as_ref(), progress)?;
     }
 
@@ -71,12 +82,11 @@ pub(super) async fn wait<'a>(
 
     // 3. Enter the local queue. A request that had left it returns to its old position.
     let queued = place
-        .get_or_insert_with(|| Place::enter(masters, key, contender.access(), waiter.arrival).0);
+        .get_or_insert_with(|| Place::enter(masters, key, contender.access(), memory.position).0);
     if progress.limits.is_fair {
         queued.with_queue(|queue| queue.mark_fair(queued.arrival()));
-        waiter.count_from(progress.began);
     }
-    waiter.arrival = Some(queued.arrival());
+    memory.position = Some(queued.arrival());
     if let Some(refusal_kind) = refusal_kind {
         queued.with_queue(|queue| queue.record_refusal(refusal_kind));
     }
@@ -90,7 +100,7 @@ pub(super) async fn wait<'a>(
                 let pausing = paced::until_next_attempt(pause, contender, waiter, queued, progress);
                 Box::pin(pausing).await
             }
-            None => waiter.until_next_attempt(queued, progress).await,
+            None => waiter.until_next_attempt(queued).await,
         };
         progress.sleep_through_quarantine().await;
         // A retry that finds no room goes ahead, so that its error names the masters' faults.
@@ -137,7 +147,6 @@ fn record_refusal_and_check_limits(
     progress: &WaitProgress,
 ) -> Result<(), LockError> {
     let status = place.and_then(|place| place.with_queue(|queue| queue.status()));
-    let is_busy = refused.is_busy();
     let counted = progress.record_refusal_with_status(refused, status.unwrap_or_default());
     if let (Err(error), Some(place)) = (&counted, place) {
         if matches!(error, LockError::NoQuorum { .. }) {
@@ -145,7 +154,7 @@ fn record_refusal_and_check_limits(
         }
         // The request leaves because of a fault, which is no sign that other processes wait for the
         // lock. `forgo_turn` records that, so that the next request may try at once.
-        if progress.limits.is_paced && !is_busy {
+        if !error.is_busy() {
             place.forgo_turn();
         }
     }

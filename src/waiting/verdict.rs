@@ -94,6 +94,7 @@ pub(super) fn judge(refused: &LockError, evidence: Evidence, patience: Patience)
         FirstVotes if may_late_votes_matter(refused) => Ask(Question::LateVotes),
         LateVotes { timeout } if lacks_voters(refused, timeout, patience) => Away,
 
+        FinalVotes if refused.report().is_some_and(|report| report.is_cut_short) => Undecided,
         // A request that waits will try again anyway. The others must not miss a free lock (P2).
         FinalVotes if patience == Patience::Waits => by_votes,
         FinalVotes if may_be_split(refused) => Ask(Question::Rivals),

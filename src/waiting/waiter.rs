@@ -1,341 +1,359 @@
-//! Carries out the [steps](super::steps) of a waiting request, until an attempt is worth making.
+//! A waiter's story, from a refusal to its next attempt. Read it from the top.
+//!
+//! A waiter joins the queue of *every* master, with one time of arrival. While the lock is free, each
+//! master *calls* its earliest waiter (`master/scripts/queue/rule.lua`). The waiter tries when a
+//! quorum has called it. So a master that is slow, dead or full, or that keeps a dead client's key, is
+//! only a missing call.
 
-use std::slice;
-use std::sync::Arc;
+use std::future::poll_fn;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::try_join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::join::Joiner;
+use super::calls::{Heard, Next};
 use super::progress::WaitProgress;
-use super::state::WaiterState;
-use super::steps::{JoinPlan, Step, StepContext, StepResult};
-use super::{Access, Place, Trigger, fair, follow};
-use crate::coordinator::Masters;
+use super::{Access, Contender, Place, Trigger, fair};
 use crate::coordinator::local_queue::{LocalQueue, Turn};
-use crate::core::MasterSet;
+use crate::core::{MasterSet, ReleaseRound, Vote};
 use crate::error::LockError;
-use crate::master::read::{Content, Query};
-use crate::settings::timing::{POLL_INTERVAL, SECOND_JOIN_DELAY, WAKE_REACTION};
+use crate::format::token::Token;
+use crate::lease::target::Target;
+use crate::master::queue::{Advice, FreeKeys, Join};
+use crate::master::{Action, Command};
+use crate::round;
+use crate::round::replies::Replies;
+use crate::settings::timing::{
+    ARRIVAL_TOLERANCE, JOIN_TIMEOUT, LONGEST_UNANNOUNCED_POLL, POLL_INTERVAL, WAKE_REACTION,
+};
 
-/// The approximate limit on a process's polls per second. A process that waits for more locks than
-/// this polls each lock less often.
-const MAX_POLLS_PER_SECOND: u32 = 5_000;
+/// The approximate limit on a process's polls per second, each of which costs a master eight commands.
+/// A process that waits for more locks than this polls each lock less often.
+const MAX_POLLS_PER_SECOND: u32 = 1_500;
 
 /// The longest poll interval, in units of [`POLL_INTERVAL`]. The factor must stay below ten,
 /// because a master's queue expires after ten intervals without a poll.
 const LONGEST_POLL_FACTOR: u32 = 8;
 
+/// After this many calls in a row that did not lead to the lock, the waiter pauses before it joins.
+const MOST_FUTILE_CALLS: u32 = 3;
+
 /// The state of one request between its attempts.
 pub(super) struct Waiter<'a> {
-    state: WaiterState,
-    /// Joins a master's queue. It also has the request's masters, key and start time.
-    joiner: Joiner<'a>,
-    /// The request's position in the local queue, once it has had one.
-    pub(super) arrival: Option<u64>,
-    /// Whether the last reply to a join said that another process is first. `None` before any join.
-    is_behind: Option<bool>,
-    /// The generation of the last offer of a permit that the request has taken, until the request
-    /// itself reacts to its loss.
-    offer_generation: Option<u64>,
-    /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
+    target: &'a Target<'a>,
+    access: Access,
+    progress: &'a WaitProgress,
+    /// When the request first joined, and its time of arrival in microseconds on the masters' clocks.
+    arrival: Option<(Instant, u64)>,
+    /// How often a quorum has called the request since the masters last told it to wait.
+    futile_calls: u32,
+    /// The last attempt found no quorum, so there is no holder to wait for.
+    lacks_quorum: bool,
+    /// The request has backed off or paused since its key was last checked for an application's data.
+    doubts_key: bool,
+    /// This waiter counts towards [`MAX_POLLS_PER_SECOND`] until it is dropped.
     is_poller: bool,
     #[cfg(feature = "metrics")]
     _waiting_gauge: crate::metrics::GaugeGuard,
 }
 
+/// How one wait in the masters' queues has ended.
+enum Outcome {
+    Called(MasterSet),
+    /// `is_stuck`: the waiter lacked only the calls of masters that have not taken its join.
+    JoinAgain {
+        is_stuck: bool,
+    },
+}
+
 impl<'a> Waiter<'a> {
-    pub(super) fn new(masters: &'a Arc<Masters>, key: &'a Arc<[u8]>, access: Access) -> Self {
+    pub(super) fn new(contender: &'a impl Contender, progress: &'a WaitProgress) -> Self {
         Self {
-            state: WaiterState::new(masters.every()),
-            joiner: Joiner::new(masters, key, access),
+            target: contender.target(),
+            access: contender.access(),
+            progress,
             arrival: None,
-            is_behind: None,
-            offer_generation: None,
+            futile_calls: 0,
+            lacks_quorum: false,
+            doubts_key: false,
             is_poller: false,
             #[cfg(feature = "metrics")]
             _waiting_gauge: crate::metrics::GaugeGuard::waiting(),
         }
     }
 
-    /// Counts the wait from the start of the request, which then decides its place in a queue.
-    pub(super) fn count_from(&mut self, began: Instant) {
-        self.joiner.began = began;
-    }
-
-    /// Whether other requests are ahead, in the local queue or the master's. Asks that master if the
-    /// wait was too short for a join.
-    pub(super) async fn is_behind(&mut self, place: &Place) -> bool {
-        if self.is_behind.is_none() && place.is_head() {
-            let plan = JoinPlan {
-                candidates: self.joiner.masters.every(),
-                ..JoinPlan::default()
-            };
-            // The wait is over, so a late master gets less patience than usual.
-            let limit = self.joiner.masters.short_timeout().max(WAKE_REACTION);
-            let result = timeout(limit, Box::pin(self.joiner.join(place, plan))).await;
-            return matches!(result, Ok(StepResult::Advised(advice, _)) if advice.is_behind());
-        }
-        self.is_behind == Some(true) || !place.is_head()
-    }
-
-    /// Records which masters have refused an attempt, so that the waiter queues on one of them. The
-    /// next join waits for its reply at least twice as long as the attempt took. After any other
-    /// error than `Taken`, records that there is no holder to wait for.
-    pub(super) fn record_refusal(&mut self, refused: &LockError) {
-        self.state.refusers = None;
-        if let LockError::Taken {
-            report, elapsed, ..
-        } = refused
-        {
-            self.state.refusers = Some(report.refusers());
-            self.joiner.min_timeout = 2 * *elapsed;
+    /// Waits until an attempt is due, and returns the reason for it.
+    pub(super) async fn until_next_attempt(&mut self, place: &Place) -> Trigger {
+        let limits = &self.progress.limits;
+        let called = if !limits.has_attempt_limit() {
+            self.until_called(place).await
+        } else if limits.is_fair && self.progress.attempts() == 0 {
+            Some(Trigger::Retry)
+        } else if limits.is_paced {
+            self.until_called(place).await
+        } else {
+            // A request must use up its limited attempts even if its turn never comes.
+            let called = timeout(POLL_INTERVAL, self.until_called(place)).await;
+            called.unwrap_or(Some(Trigger::Retry))
+        };
+        match called {
+            Some(trigger) => trigger,
+            None => self.back_off(place).await,
         }
     }
 
-    /// Records the masters on which a read has found the lock held. `None` means that no quorum has
-    /// answered the read.
-    pub(super) fn record_refusers(&mut self, refusers: Option<MasterSet>) {
-        // The waiter queues on one of the refusers, so replace an empty set with all masters. The
-        // set can be empty although a semaphore is busy: each master has some free permit, but no
-        // one permit is free on a quorum.
-        let every = self.joiner.masters.every();
-        self.state.refusers = refusers.map(|some| if some.is_empty() { every } else { some });
-    }
-
-    /// Whether to check now that the key holds a lock, and not an application's data. A `true`
-    /// result postpones the next check.
-    pub(super) fn take_due_key_check(&mut self, refused: &LockError) -> bool {
-        let is_taken = matches!(refused, LockError::Taken { .. });
-        let waited = self.joiner.began.elapsed();
-        self.state.take_due_key_check(is_taken, waited)
-    }
-
-    /// Carries out steps until an attempt is due, and returns the reason for that attempt.
-    pub(super) async fn until_next_attempt(
-        &mut self,
-        place: &Place,
-        progress: &WaitProgress,
-    ) -> Trigger {
-        let mut result = StepResult::Begin;
-        let generation = || place.with_queue(|queue| queue.offers.generation());
+    /// Waits in the queues. Returns `None` if they can't help.
+    async fn until_called(&mut self, place: &Place) -> Option<Trigger> {
+        let masters = &self.target.masters;
+        let mut is_untried = self.progress.attempts() == 0;
+        let (mut polls, mut was_stuck) = (0, false);
         loop {
-            match result {
-                StepResult::Advised(advice, _) => {
-                    self.is_behind = Some(advice.is_behind());
-                    progress.record_behind(advice.is_behind());
-                }
-                StepResult::NoQueue | StepResult::BackedOff => self.is_behind = Some(false),
-                _ => {}
+            // 1. Wait behind the other tasks of this process. Only the first talks to the masters.
+            match place.turn().await {
+                Turn::HandedOver => return Some(Trigger::called_by(masters.every())),
+                Turn::Overdue => return Some(Trigger::Retry),
+                // The outage that this request has met may be long over.
+                Turn::MustJoin => (self.lacks_quorum, is_untried) = (false, true),
+                Turn::AlreadyHead => {}
             }
-            let waited = self.joiner.began.elapsed();
-            let context = StepContext {
-                waited,
-                reaction_time: if progress.limits.is_fair {
-                    Duration::from_millis(self.joiner.reaction_millis.into())
-                } else {
-                    WAKE_REACTION + self.joiner.masters.short_timeout().min(WAKE_REACTION)
-                },
-                tries_at_polls: progress.limits.has_attempt_limit() && !progress.limits.is_paced,
-                has_tried: progress.attempts() > 0,
-                is_fair: progress.limits.is_fair,
-                is_behind: self.is_behind == Some(true),
-                queue_pace: self.joiner.queue_pace(waited, progress.limits.is_fair),
-                is_offer_outdated: self.offer_generation.is_some()
-                    && self.offer_generation < generation(),
-                is_key_confirmed: self.joiner.is_key_confirmed(),
-            };
-            if context.is_fair && matches!(result, StepResult::NoQueue) {
-                fair::warn_if_unordered(self.joiner.masters);
+            if let Some(trigger) = self.take_offer(place, masters.every()) {
+                return Some(trigger);
             }
-            // With limited attempts, the first is due at once.
-            if context.is_fair && !context.has_tried && progress.limits.has_attempt_limit() {
-                return Trigger::Retry;
+            if self.lacks_quorum {
+                return None;
             }
-            // Any step may take a distant master's round trip, and no later task may pass meanwhile.
-            // Beside a slow master, attempts that split the other masters' votes must wait for it.
-            if (context.is_fair || context.queue_pace.is_slow()) && place.is_head() {
-                place.with_queue(|queue| queue.confirm_head_is_active(POLL_INTERVAL));
+            if self.futile_calls >= MOST_FUTILE_CALLS {
+                self.doubts_key = true;
+                sleep(self.poll_delay(self.futile_calls)).await;
             }
-            result = match self.state.step(self.joiner.access, result, context) {
-                Step::Try(trigger) => return trigger,
-                // A request with limited attempts must use them up even if its turn never comes.
-                Step::AwaitTurn if context.tries_at_polls => {
-                    let turn = timeout(POLL_INTERVAL, place.turn()).await;
-                    StepResult::Turn(turn.unwrap_or(Turn::Overdue))
+
+            // 2. Join the queue of every master, and wait until a quorum has answered. Joining again
+            //    is also how a waiter polls, and how it gets a lost place back.
+            let slot = masters.local_queues.join_throttle.acquire_slot().await;
+            let mut replies = Box::new(self.join(place));
+            let is_queued = await_quorum(&mut replies, JOIN_TIMEOUT, |_| true);
+            let is_queued = Box::pin(is_queued).await;
+            drop(slot);
+            if !is_queued {
+                if self.progress.limits.is_fair {
+                    fair::warn_if_unordered(masters);
                 }
-                Step::AwaitTurn => StepResult::Turn(place.turn().await),
-                Step::TakeOffer(permits) => {
-                    let offer = place.take_offer(permits);
-                    if offer.is_some() {
-                        self.offer_generation = generation();
-                    }
-                    StepResult::OfferTaken(offer)
+                place.leave_masters();
+                return is_untried.then_some(Trigger::Retry);
+            }
+
+            // 3. Sleep until a quorum has called, or it is time to join again.
+            match self.await_calls(place, &mut replies, polls).await {
+                Outcome::Called(callers) => {
+                    self.futile_calls += 1;
+                    // The first attempt ends at any split vote, which a race is likely to explain. Later
+                    // ones wait for each master that has called, however slow it is.
+                    let is_first = self.futile_calls == 1;
+                    let callers = if is_first { masters.every() } else { callers };
+                    return Some(match self.take_offer(place, callers) {
+                        // The masters may keep naming permits that are not free on a quorum.
+                        Some(_) if self.futile_calls >= MOST_FUTILE_CALLS => Trigger::Retry,
+                        Some(permit) => permit,
+                        None => Trigger::called_by(callers),
+                    });
                 }
-                Step::Offer(free) => {
-                    for number in free.numbers() {
-                        place.with_queue(|queue| queue.offer(*number));
-                    }
-                    // Each `offer` wakes the first task of the local queue, which is this task.
-                    // Discard that wake-up, which would end the task's next sleep at once.
-                    place.woken().now_or_never();
-                    StepResult::Done
-                }
-                Step::Join(plan) => Box::pin(self.join(place, plan)).await,
-                Step::Sleep(longest) => self.sleep(place, longest).await,
-                Step::SleepUntilPoll { longest, polls } => {
-                    let backoff = progress.limits.jittered_backoff(polls);
-                    self.sleep(place, longest.min(backoff)).await
-                }
-                Step::BackOff => {
-                    self.back_off(place, progress).await;
-                    StepResult::BackedOff
-                }
-                // A waiter that finished a slow read first could lose its turn.
-                Step::ReadOtherMasters(refusers) => tokio::select! {
-                    biased;
-                    () = place.woken() => self.wake_up(place),
-                    result = Box::pin(self.read_other_masters(place, refusers)) => result,
-                },
-            };
+                // Only an attempt can show whether the other masters would grant the lock. And waiters
+                // that reach those masters may need the calls that this one is blocking.
+                Outcome::JoinAgain { is_stuck: true } if was_stuck => return None,
+                Outcome::JoinAgain { is_stuck } => (polls, was_stuck) = (polls + 1, is_stuck),
+            }
         }
     }
 
-    /// A wake-up ends the join if it can't wait for a slow master's reply. By then, a turn in another
-    /// master's queue would be over, and an offered permit would no longer be reserved.
-    async fn join(&mut self, place: &Place, mut plan: JoinPlan) -> StepResult {
-        let Joiner { masters, key, .. } = self.joiner;
-        if plan.lost_offers > 0 {
-            follow::after_lost_offer(masters, key, place, &mut plan).await;
-            self.offer_generation = None;
+    /// Sends the join to all masters.
+    fn join(&mut self, place: &Place) -> Replies {
+        let Target { masters, key, .. } = self.target;
+        let (keeps_order, tasks) = place.with_queue(LocalQueue::begin_join).unwrap_or_default();
+        let (permits, wanted) = match self.access {
+            Access::OneOf(permits) => (permits, tasks.clamp(1, FreeKeys::CAPACITY) as u8),
+            Access::Exclusive | Access::Shared => (0, 0),
+        };
+        let is_reader = self.access == Access::Shared;
+        let join = Join {
+            client_name: masters.name,
+            score: self.time_of_arrival(keeps_order) & !1 | u64::from(is_reader),
+            ttl: self.target.terms.ttl(),
+            permits,
+            wanted,
+        };
+        let command = Command::new(Action::Join(join), key.clone(), Token::none(false));
+        Replies::send(masters, &command)
+    }
+
+    /// By default a process arrives anew for each of its tasks, so processes take turns. While it has a
+    /// fair request, it has the place of its earliest request.
+    ///
+    /// The time stays the same in each join, unless the masters' clocks turn out to show another.
+    fn time_of_arrival(&mut self, keeps_order: bool) -> u64 {
+        let (joined, micros) = self.arrival.get_or_insert((Instant::now(), 0));
+        let since = if keeps_order {
+            self.progress.began
+        } else {
+            *joined
+        };
+        let time = self.target.masters.time().saturating_sub(since.elapsed());
+        if time.abs_diff(Duration::from_micros(*micros)) > ARRIVAL_TOLERANCE {
+            *micros = time.as_micros() as u64;
         }
-        let is_urgent = plan.joins_several() || matches!(self.joiner.access, Access::OneOf(_));
-        let is_far = |master: usize| masters.all[master].shortest_round_trip() > SECOND_JOIN_DELAY;
-        let joins_twice = plan.joins_twice_if_far
-            && masters
-                .queue_master(key, plan.candidates)
-                .is_some_and(is_far);
-        if plan.joins_several() {
-            // A wake-up from during the last attempt would cancel these joins before they are sent,
-            // and could do so each time. Their replies are more recent.
-            place.woken().now_or_never();
-        }
-        tokio::select! {
-            biased;
-            result = self.joiner.join(place, plan) => result,
-            () = place.woken(), if is_urgent => self.wake_up(place),
-            () = sleep(SECOND_JOIN_DELAY), if joins_twice => StepResult::Done,
+        *micros
+    }
+
+    /// Collects calls and late replies. `calls.rs` decides what they mean.
+    async fn await_calls(&mut self, place: &Place, replies: &mut Replies, polls: u32) -> Outcome {
+        let began = Instant::now();
+        let is_fair = self.progress.limits.is_fair;
+        let poll_delay = self.poll_delay(polls);
+        loop {
+            let Some(calls) = place
+                .with_queue(|queue| queue.calls(place.arrival()))
+                .flatten()
+            else {
+                return Outcome::JoinAgain { is_stuck: false };
+            };
+            let heard = Heard::of(replies, &calls, is_fair, began.elapsed());
+            self.progress.record_behind(heard.is_behind());
+            let time = match heard.next(poll_delay) {
+                Next::Try(callers) => {
+                    if let Access::OneOf(_) = self.access {
+                        place.with_queue(|queue| queue.accept(heard.permits(), heard.promised()));
+                    }
+                    return Outcome::Called(callers);
+                }
+                Next::Confirm => return Outcome::JoinAgain { is_stuck: false },
+                _ if calls.must_join => return Outcome::JoinAgain { is_stuck: false },
+                Next::Sleep(time) => time,
+                Next::Join { is_stuck } => {
+                    match self.shortest_poll().checked_sub(began.elapsed()) {
+                        Some(time) if !time.is_zero() => time,
+                        _ => return Outcome::JoinAgain { is_stuck },
+                    }
+                }
+            };
+            if heard.is_busy() {
+                self.futile_calls = 0;
+                place.with_queue(|queue| queue.record_busy(time));
+            }
+            tokio::select! {
+                biased;
+                () = place.woken() => {}
+                () = poll_fn(|context| replies.wait_for(1, context)) => replies.read(),
+                () = sleep(time) => {}
+            }
         }
     }
 
-    /// Sleeps for a jittered backoff, without joining a master's queue. A reconnection, or a release
-    /// in this process, ends the sleep early.
-    async fn back_off(&mut self, place: &Place, progress: &WaitProgress) {
-        place.with_queue(LocalQueue::begin_backoff);
-        let delay = if progress.limits.is_paced {
-            // The user has set the attempts and the backoff, so `paced.rs` times the backoff. It
-            // cancels this sleep when the next attempt is due.
+    /// Takes one of the permits that the masters have named as free for this process.
+    fn take_offer(&self, place: &Place, callers: MasterSet) -> Option<Trigger> {
+        let Access::OneOf(permits) = self.access else {
+            return None;
+        };
+        let permit = Some(place.take_offer(permits)?);
+        Some(Trigger::Called { callers, permit })
+    }
+
+    /// Leaves the masters' queues, and sleeps for Redlock's jittered backoff. A reconnection, or a
+    /// release in this process, ends the sleep early.
+    async fn back_off(&mut self, place: &Place) -> Trigger {
+        place.leave_masters();
+        self.progress.record_behind(false);
+        self.doubts_key = true;
+        let delay = if self.progress.limits.is_paced {
+            // `paced.rs` times the backoff, and cancels this sleep when the next attempt is due.
             POLL_INTERVAL
         } else {
-            progress.retry_delay()
+            self.progress.retry_delay()
         };
+        let delay = delay.max(self.shortest_poll());
         tokio::select! {
             biased;
             () = place.woken() => {}
-            () = progress.sleep_for_backoff(self.throttled_sleep(delay)) => {}
+            () = self.progress.sleep_for_backoff(delay) => {}
         }
+        let offer = self.take_offer(place, MasterSet::EMPTY);
+        offer.unwrap_or(Trigger::Retry)
     }
 
-    /// Sleeps after the process has joined a master's queue, and returns why the sleep ended:
+    /// Asks the masters whether an earlier request is ahead of this fair one, which has not been
+    /// called. If its wait is over, it gives its place up right behind that question.
     ///
-    /// - `Woken`: a notification says that the lock may be free.
-    /// - `Slept`: the duration `sleep` has passed. A process with very many waiters sleeps longer.
-    /// - `Done`: the process should join again, because the queue's master hangs, a preferred
-    ///   master has answered after all, or a reader of this process has left. Also returned at once
-    ///   if `sleep` is zero.
-    async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
-        if sleep.is_zero() {
-            return StepResult::Done;
-        }
-        let longest = self.throttled_sleep(sleep);
-        place.with_queue(|queue| queue.record_busy(longest));
-        tokio::select! {
-            biased;
-            woken = timeout(longest, place.woken()) => {
-                woken.map_or(StepResult::Slept(sleep), |()| self.wake_up(place))
-            }
-            () = self.joiner.until_rejoin_is_due(place) => StepResult::Done,
-        }
+    /// In an overload, each request is first only in its last moments. If it kept its place until the
+    /// answer came, the next one would never be first in time, and nobody would get the lock.
+    pub(super) async fn is_behind(&mut self, place: &mut Option<Place>) -> bool {
+        let Some(head) = place.as_ref().filter(|place| place.is_head()) else {
+            return true;
+        };
+        let masters = &self.target.masters;
+        let mut replies = self.join(head);
+        let left = self.progress.left();
+        place.take_if(|_| left.is_zero());
+        let shortest = masters.short_timeout().max(WAKE_REACTION);
+        let limit = left.min(JOIN_TIMEOUT).max(shortest);
+        let is_first = await_quorum(&mut replies, limit, |advice| !advice.is_behind()).await;
+        let has_rival = |master| replies.advice(master).is_some_and(Advice::is_behind);
+        let is_unknown = !replies.timed_out().is_empty();
+        !is_first
+            && (masters.every().iter().any(has_rival)
+                || is_unknown && self.progress.is_behind_others())
     }
 
-    /// A release in this process is not this waiter's turn if another process may be ahead. An
-    /// attempt would follow right behind that release, and always win. So the waiter joins again.
-    fn wake_up(&self, place: &Place) -> StepResult {
-        let is_local = place.with_queue(LocalQueue::take_local_release) == Some(true);
-        let is_lock = !matches!(self.joiner.access, Access::OneOf(_));
-        if is_local && is_lock && self.is_behind != Some(false) {
-            StepResult::Done
-        } else {
-            StepResult::Woken
-        }
+    /// Records why the last attempt has failed.
+    pub(super) fn record_refusal(&mut self, refused: &LockError, place: Option<&Place>) {
+        // The first fair waiter would lose its turn in a backoff. So after a stall, it joins once more.
+        let keeps_turn = self.progress.limits.is_fair && self.futile_calls == 1 && place.is_some();
+        self.record_quorum(matches!(refused, LockError::Taken { .. }) || keeps_turn);
+        self.futile_calls += u32::from(keeps_turn);
     }
 
-    /// Returns `sleep`, lengthened if the process would otherwise exceed [`MAX_POLLS_PER_SECOND`].
-    /// From the first call on, this waiter counts towards that limit.
-    fn throttled_sleep(&mut self, sleep: Duration) -> Duration {
+    /// Records whether a quorum has answered the last attempt or read.
+    pub(super) fn record_quorum(&mut self, has_quorum: bool) {
+        self.lacks_quorum = !has_quorum;
+    }
+
+    /// Whether the key may hold an application's data. Masters keep no queue for such a key, so a request
+    /// for it always ends up backing off.
+    pub(super) fn take_doubt_of_key(&mut self) -> bool {
+        std::mem::take(&mut self.doubts_key)
+    }
+
+    /// A jittered delay that grows with the number of `polls`, for a lock that nobody will announce.
+    fn poll_delay(&self, polls: u32) -> Duration {
+        let backoff = self.progress.limits.jittered_backoff(polls);
+        backoff.min(LONGEST_UNANNOUNCED_POLL)
+    }
+
+    /// The least time between two polls that keeps the process within [`MAX_POLLS_PER_SECOND`]. From the
+    /// first call on, this waiter counts towards that limit.
+    fn shortest_poll(&mut self) -> Duration {
         let added = u32::from(!self.is_poller);
         self.is_poller = true;
-        let pollers = &self.joiner.masters.local_queues.pollers;
-        let pollers = pollers.fetch_add(added, Ordering::Relaxed);
-        sleep.max(
-            (POLL_INTERVAL * pollers / MAX_POLLS_PER_SECOND)
-                .min(POLL_INTERVAL * LONGEST_POLL_FACTOR),
-        )
-    }
-
-    /// Reads the key on masters other than the one where the waiter queues, to find out whether the
-    /// lock may be free. The key on the waiter's own master may be a dead client's leftover.
-    ///
-    /// Of N masters, it is enough to read N minus the quorum. Apart from the waiter's own master,
-    /// fewer than a quorum then stay unread. So if a quorum lacks the key, at least one master of
-    /// that quorum is read (P3).
-    async fn read_other_masters(&self, place: &Place, refusers: MasterSet) -> StepResult {
-        let Joiner { masters, key, .. } = self.joiner;
-        let _slot = masters.local_queues.join_throttle.acquire_slot().await;
-        let joined = place
-            .with_queue(|queue| queue.wake_source().master())
-            .flatten();
-        let others = refusers
-            .iter()
-            .chain(masters.every().without(refusers).iter())
-            .filter(|master| Some(*master) != joined && masters.all[*master].outage().is_none());
-        let query = Query {
-            keys: slice::from_ref(key),
-            all_members: false,
-            voting_on: None,
-            timeout: masters.short_timeout().max(self.joiner.min_timeout),
-        };
-        let count = masters.all.len() - masters.settings.quorum.needed();
-        let reads = others
-            .take(count)
-            .map(|master| masters.all[master].read(query));
-        match timeout(query.timeout, try_join_all(reads)).await {
-            Ok(Ok(all)) => {
-                StepResult::FreeElsewhere(all.iter().any(|one| matches!(one[..], [Content::Free])))
-            }
-            // A read has failed or timed out, so the waiter makes an attempt instead. An attempt
-            // waits longer for a slow master, and marks a master that does not answer as silent.
-            _ => StepResult::ReadUnanswered,
-        }
+        let pollers = &self.target.masters.local_queues.pollers;
+        let others = pollers.fetch_add(added, Ordering::Relaxed) + added - 1;
+        (POLL_INTERVAL * others / MAX_POLLS_PER_SECOND).min(POLL_INTERVAL * LONGEST_POLL_FACTOR)
     }
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let pollers = &self.joiner.masters.local_queues.pollers;
+        let pollers = &self.target.masters.local_queues.pollers;
         pollers.fetch_sub(self.is_poller.into(), Ordering::Relaxed);
     }
+}
+
+/// Waits until a quorum has answered a join with advice that `counts`, or no longer can. Silent masters
+/// are asked only if the others can't decide that.
+async fn await_quorum(replies: &mut Replies, limit: Duration, counts: fn(Advice) -> bool) -> bool {
+    let quorum = replies.masters().settings.quorum;
+    let mut vote = |replies: &Replies, master| match replies.advice(master) {
+        Some(advice) if counts(advice) => Vote::Yes,
+        _ => Vote::Absent,
+    };
+    // Unlike the round of an attempt, that of a release has no validity that could run out.
+    let mut round = ReleaseRound::new(quorum);
+    round::run(&mut round, replies, limit, &mut vote).await;
+    quorum.is_met_by(round.tally().yes().len())
 }

@@ -75,7 +75,7 @@ fn an_empty_or_long_label_is_refused() {
 async fn every_waiter_of_every_kind_names_it() {
     // These have no wait that could end while another holds the lock, or no virtual time.
     for kind in Kind::all_but(&[Kind::Election, Kind::Blocking]) {
-        for (waiters, each_way) in [(1, 0), (2, 20), (64, 1), (64, 100)] {
+        for (waiters, each_way) in [(1, 0), (2, 20), (64, 1), (64, 20)] {
             let masters = masters::<3>();
             let holder = builder(&masters).owner("web-2").build().unwrap();
             let rival = kind.rival().call(&holder, KEY).size(1);

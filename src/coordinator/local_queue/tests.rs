@@ -45,7 +45,7 @@ fn a_task_that_returns_gets_its_old_position() {
     queue.leave(0);
     queue.enter(&first);
     assert!(queue.is_head(0));
-    assert_eq!(queue.task_count(), 2);
+    assert_eq!(queue.waiting.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,7 +90,7 @@ async fn s19_one_task_tries_out_of_turn_if_the_head_is_stuck() {
     queue.become_holder(&last, VALIDITY);
     queue.leave(2);
     assert!(queue.is_head(0));
-    assert_eq!(queue.task_count(), 2);
+    assert_eq!(queue.waiting.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -100,7 +100,7 @@ async fn s19_a_holder_whose_lease_is_over_is_replaced() {
     advance(POLL_INTERVAL / 2).await;
     assert_eq!(queue.take_turn(1), Ok(Turn::Overdue));
     queue.become_holder(&next, VALIDITY);
-    assert_eq!(queue.task_count(), 1);
+    assert!(queue.waiting.is_empty());
 
     // The late release of the old guard does not disturb the new holder.
     assert_eq!(queue.choose_successor(&expired), Successor::WokenByMaster);
@@ -126,18 +126,6 @@ async fn p3_a_fair_task_that_was_replaced_as_overdue_takes_its_place_back() {
 }
 
 #[test]
-fn p3_a_fair_process_leaves_other_queues_only_once_its_first_choice_has_accepted_it() {
-    let (mut queue, [head]) = queue_of(Access::Exclusive);
-    let [first, fallback] = [0, 1].map(MasterSet::only);
-    for joined in [first, fallback, first] {
-        assert_eq!(queue.record_fair_join(joined, false), None);
-    }
-    let obsolete = queue.record_fair_join(first, true);
-    assert_eq!(obsolete, Some((fallback, head.client)));
-    assert_eq!(queue.record_fair_join(first, true), None);
-}
-
-#[test]
 fn a_task_that_forgoes_its_turn_has_not_given_up() {
     for gave_up in [true, false] {
         let (mut queue, [_]) = queue_of(Access::Exclusive);
@@ -155,24 +143,23 @@ fn a_task_that_forgoes_its_turn_has_not_given_up() {
 
 #[test]
 fn s18_an_offer_is_taken_once_and_only_within_the_size_of_the_semaphore() {
-    let (mut queue, [head]) = queue_of(Access::OneOf(3));
-    let accepted = [3, 2, 1, 1].map(|number| queue.offer(number));
-    assert_eq!(accepted, [false, true, true, true]);
-    assert!(take_wake_up(&head));
+    let (mut queue, [_]) = queue_of(Access::OneOf(3));
+    assert!(queue.can_use(2) && !queue.can_use(3));
+    queue.accept(vec![2, 1], [(0, 2)].into_iter());
     assert_eq!(queue.take_offer(0, 2), Some(1));
     assert_eq!(queue.take_offer(0, 2), None);
-    assert_eq!(queue.into_remainder().offered_permits, [2]);
+    assert_eq!(queue.into_remainder().calls.latest[0].number, 2);
 }
 
 #[test]
 fn a_change_of_connections_wakes_only_a_head_that_it_affects() {
     let (mut queue, [head]) = queue_of(Access::Exclusive);
-    queue.begin_join(WakeSource::Queue(1));
+    queue.begin_join();
     assert!(queue.expects_wake_up());
     queue.on_connected();
-    queue.on_disconnected(0);
+    queue.on_disconnected(ClientName::fresh());
     assert!(!take_wake_up(&head));
-    queue.on_disconnected(1);
+    queue.on_disconnected(head.client);
     assert!(take_wake_up(&head));
 
     queue.begin_backoff();

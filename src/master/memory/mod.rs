@@ -1,11 +1,14 @@
 //! An in-process master, for the tests of this library and of its users. [`MemoryMaster`] is the
-//! handle with which a test injects faults. `server.rs` executes the commands, `clients.rs`
-//! notifies clients, and `view.rs` implements the `Master` trait for one `Redlock`.
+//! handle with which a test injects faults. `server.rs` executes the commands, `waiters.rs` and
+//! `queue.rs` keep the queues, `clients.rs` notifies clients, and `view.rs` implements the `Master`
+//! trait for one `Redlock`.
 
 mod clients;
 mod counter;
+mod queue;
 mod server;
 mod view;
+mod waiters;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,11 +20,11 @@ use futures::future::Either;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::clients::Client;
 use self::server::{MemoryServer, Reachability, StoredKey, TimedReply, Value};
 use self::view::MemoryMasterView;
 use super::read::Content;
 use super::{Action, Command, ConnectionOwner, Eligibility, Fault, Reply};
+use crate::format::token::ClientName;
 use crate::runtime::mutex::lock;
 use crate::settings::timing::FOR_EVER;
 
@@ -33,17 +36,13 @@ use crate::settings::timing::FOR_EVER;
 /// [quarantine](crate::Builder::restart_quarantine) is over. The master comes back empty, or with
 /// the keys that were last [saved](Self::save).
 ///
-/// As on real masters, a holder notices at once when its key is deleted, a release wakes the next
-/// waiter, and a lock is extended while its section blocks the thread. These things differ:
+/// As on real masters, a holder notices at once when its key is deleted, waiters queue and are called
+/// in turn, and a lock is extended while its section blocks the thread. These things differ:
 ///
 /// - Once time has been paused, locks are extended on the test's runtime, and so not while the test
 ///   blocks the runtime. [`blocking`](crate::blocking) always runs in real time.
 /// - Pause time before you acquire a lock. A later pause can skip ahead while the library's thread
 ///   is still in charge of extending the lock, and the lock then expires.
-/// - There is no queue on the master. A waiter finds an expired lock, or a key that holds other
-///   data, at its next [retry](crate::Retry). [`list`](crate::Redlock::list) shows no waiters. A
-///   new request can overtake a waiter of another `Redlock` that has been woken and has not run
-///   yet.
 /// - There are no replicas, failovers or ACLs, and keys are evicted only by [`evict`](Self::evict).
 ///
 /// Clones refer to the same master, so a test can control the masters that it gave to the builder.
@@ -152,6 +151,7 @@ impl MemoryMaster {
         let mut memory = self.memory();
         memory.keys.clear();
         memory.evicted.clear();
+        memory.queues.clear();
         memory.clients.notify_all_changed();
     }
 
@@ -294,7 +294,7 @@ impl MemoryMaster {
         let mut memory = self.memory();
         if memory.reachability == Reachability::Healthy && !memory.rejects {
             for unconfirmed in mem::take(&mut memory.unconfirmed) {
-                let release = unconfirmed.command(Action::Release);
+                let release = unconfirmed.command(Action::ReleaseAndWake(ClientName::NOBODY));
                 // Whatever the reply, the token is gone.
                 let _ = memory.execute(&release, now);
                 unconfirmed.confirm();
@@ -310,19 +310,15 @@ impl MemoryMaster {
     }
 
     /// Sends a command. Returns the reply if it is immediate, or else a future.
-    fn send(
-        &self,
-        client: &Client,
-        command: &Arc<Command>,
-    ) -> Either<Reply, impl Future<Output = Reply> + use<>> {
+    fn send(&self, command: &Arc<Command>) -> Either<Reply, impl Future<Output = Reply> + use<>> {
         let mut memory = self.memory();
-        let (mut reply, arrives) = memory.enqueue(client, command);
+        let (mut reply, arrives) = memory.enqueue(command);
         let delay = memory.delay;
-        let wake_ups = memory.clients.wake_ups;
+        let messages = memory.clients.messages;
         memory.execute_arrived(Instant::now());
         // If the command has woken a waiter, the reply is deferred so that the waiter runs first.
         // The sender could otherwise take the lock again at once.
-        let has_woken = memory.clients.wake_ups != wake_ups;
+        let has_woken = memory.clients.messages != messages;
         drop(memory);
         if delay.is_zero()
             && !has_woken

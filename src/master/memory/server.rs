@@ -7,11 +7,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::clients::{Client, Clients};
+use super::clients::Clients;
 use super::counter::{self, Fields};
+use super::queue::Queue;
 use crate::core::Ttl;
 use crate::format::token::ClientName;
-use crate::format::value;
+use crate::format::{key, value};
 use crate::master::read::{Content, Share};
 use crate::master::{Action, Answer, Command, Fault, Reply, UnconfirmedRelease};
 
@@ -34,6 +35,10 @@ pub(super) struct MemoryServer {
     lost_replies: Vec<oneshot::Sender<TimedReply>>,
     pub(super) unconfirmed: Vec<UnconfirmedRelease>,
     pub(super) clients: Clients,
+    /// By the key that a real server has for each.
+    pub(super) queues: HashMap<Vec<u8>, Queue>,
+    /// The last time that a client has read from the clock.
+    time_read: Duration,
     pub(super) reachability: Reachability,
     /// When the server last resumed. Commands that arrived during a stall run at this time.
     pub(super) resumed_at: Instant,
@@ -83,7 +88,6 @@ impl StoredKey {
 
 pub(super) struct QueuedCommand {
     pub(super) arrives: Instant,
-    client: Client,
     command: Arc<Command>,
     answer: oneshot::Sender<TimedReply>,
 }
@@ -103,12 +107,9 @@ fn needs_free_key(action: Action) -> bool {
 }
 
 /// Whether `executed`, `lose_requests` and `lose_replies` apply to this command. Background reads
-/// and joins are exempt, because a test can't control when they are sent.
+/// and the commands of queues are exempt, because a test can't control when they are sent.
 fn is_visible_to_tests(command: &Command) -> bool {
-    !matches!(
-        command.action,
-        Action::Check | Action::ReadMarker | Action::Join(..)
-    )
+    command.action != Action::Check && !command.token.is_none()
 }
 
 impl MemoryServer {
@@ -125,6 +126,8 @@ impl MemoryServer {
             lost_replies: Vec::new(),
             unconfirmed: Vec::new(),
             clients: Clients::default(),
+            queues: HashMap::new(),
+            time_read: Duration::ZERO,
             reachability: Reachability::Healthy,
             resumed_at: now,
             restarted_at: None,
@@ -149,7 +152,7 @@ impl MemoryServer {
             && let Some(delivery) = self.inbox.pop_front()
         {
             let executed = delivery.arrives.max(self.resumed_at);
-            let answer = self.reply(&delivery.client, &delivery.command, executed);
+            let answer = self.reply(&delivery.command, executed);
             if self.replies_to_lose > 0 && is_visible_to_tests(&delivery.command) {
                 self.replies_to_lose -= 1;
                 self.lost_replies.push(delivery.answer);
@@ -185,53 +188,38 @@ impl MemoryServer {
         })
     }
 
-    fn reply(&mut self, client: &Client, command: &Command, now: Instant) -> Reply {
-        if let Some(fault) = self.rejection() {
-            return Err(fault);
+    fn reply(&mut self, command: &Command, now: Instant) -> Reply {
+        match self.rejection() {
+            Some(fault) => Err(fault),
+            None => self.execute(command, now),
         }
-        self.put_back(&command.key);
-        if let Action::Join(join, _) = command.action {
-            let is_free = self.unexpired(&command.key, now).is_none();
-            let advice = self.clients.join(client, &command.key, join, is_free, now);
-            return Ok(Answer::Advice(advice));
-        }
-        let answer = if self.clients.is_behind_writer(client, command, now) {
-            self.executed += 1;
-            Answer::OthersWait
-        } else {
-            self.execute(command, now)?
-        };
-        self.clients.record_attempt(client, command, answer, now);
-        Ok(answer)
     }
 
-    /// Executes a command, and notifies the clients if it frees a lock.
+    /// Executes a command, and then those with which clients answer its messages.
     pub(super) fn execute(&mut self, command: &Command, now: Instant) -> Reply {
         self.executed += usize::from(is_visible_to_tests(command));
-        self.leave_queue(command);
         self.put_back(&command.key);
         if command.action.uses_counter() {
             self.put_back(&command.counter());
         }
-        let answer = self.apply(command, now)?;
-        if command.action.is_release()
+        let mut answer = self.apply(command, now)?;
+        let is_released = command.action.is_release()
             && answer == Answer::Yes
-            && self.unexpired(&command.key, now).is_none()
-        {
+            && self.unexpired(&command.key, now).is_none();
+        if is_released {
             self.clients.notify_changed(&command.key);
-            self.clients.wake_first(&command.key);
+        }
+        if let Action::ReleaseAndWake(process) = command.action
+            && (is_released || !command.token.is_shared())
+            && self.pass_on(command, process, is_released, now)
+            && is_released
+        {
+            answer = Answer::WokeAnother;
+        }
+        while let Some(leave) = self.clients.answers.pop() {
+            self.execute(&leave, now)?;
         }
         Ok(answer)
-    }
-
-    /// If the command takes a process with fair requests out of the queue, wakes the next process.
-    pub(super) fn leave_queue(&mut self, command: &Command) {
-        if let Action::ReleaseAndWake(name) = command.action
-            && self.clients.leave(&command.key, name)
-            && command.token.is_none()
-        {
-            self.clients.wake_first(&command.key);
-        }
     }
 
     fn apply(&mut self, command: &Command, now: Instant) -> Reply {
@@ -240,11 +228,8 @@ impl MemoryServer {
         }
         let held = self.unexpired(&command.key, now);
         match command.action {
-            // `reply` handles the joins of fair requests, and no others are sent.
-            Action::Join(..)
-            | Action::JoinSemaphore { .. }
-            | Action::Leave(_)
-            | Action::TakeShared(..) => return Ok(Answer::No),
+            Action::Join(join) => return Ok(self.join(&command.key, join, now)),
+            Action::TakeShared(..) => return Ok(Answer::No),
             Action::ReadMarker => {
                 let is_committed = |text: &str| value::Value::is_committed(text.as_bytes());
                 return Ok(match held {
@@ -298,9 +283,11 @@ impl MemoryServer {
 
     /// Does what the scripts in `scripts/shared/` do.
     fn apply_to_read_lock(&mut self, command: &Command, now: Instant) -> Answer {
-        if let Action::TakeShared(_, Some(ClientName::NOBODY)) = command.action {
-            // A real master would have the waiting writer in its queue.
-            return Answer::OthersWait;
+        if let Action::TakeShared(_, Some(reader)) = command.action
+            && let Some(queue) = self.queues.get(&key::queue(&command.key))
+            && queue.has_rival_of(reader, now)
+        {
+            return Answer::No;
         }
         let mut shares = match self.unexpired(&command.key, now).map(|entry| &entry.value) {
             None => BTreeMap::new(),
@@ -349,7 +336,9 @@ impl MemoryServer {
     /// Does what `read.lua` does.
     pub(super) fn content(&self, key: &[u8], now: Instant) -> Content {
         let Some(entry) = self.unexpired(key, now) else {
-            return Content::Free;
+            let waiters = self.queues.get(key).map(Queue::processes);
+            let channels = waiters.map(|all| all.map(ClientName::channel).collect());
+            return channels.map_or(Content::Free, Content::Queue);
         };
         let share = |(token, ends): (&String, &Instant)| Share {
             token: token.clone(),
@@ -442,6 +431,13 @@ impl MemoryServer {
         micros.max(self.highest_count + 1)
     }
 
+    /// Reads the clock for a client. No two readings are equal, even while time is paused, so waiters
+    /// arrive in the order in which they join.
+    pub(super) fn read_clock(&mut self, time: Duration) -> Duration {
+        self.time_read = time.max(self.time_read + Duration::from_micros(2));
+        self.time_read
+    }
+
     pub(super) fn unexpired(&self, key: &[u8], now: Instant) -> Option<&StoredKey> {
         self.keys
             .get(key)
@@ -452,12 +448,13 @@ impl MemoryServer {
         self.reachability = Reachability::CutOff;
         self.inbox.clear();
         self.lost_replies.clear();
+        self.queues.clear();
+        self.clients.notify_disconnected();
     }
 
     /// Sends the command. Returns the reply channel and the time of arrival.
     pub(super) fn enqueue(
         &mut self,
-        client: &Client,
         command: &Arc<Command>,
     ) -> (oneshot::Receiver<TimedReply>, Instant) {
         let (answer, reply) = oneshot::channel();
@@ -468,7 +465,6 @@ impl MemoryServer {
         } else {
             self.inbox.push_back(QueuedCommand {
                 arrives,
-                client: client.clone(),
                 command: command.clone(),
                 answer,
             });

@@ -10,10 +10,8 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::MemoryMaster;
-use super::clients::Client;
 use super::server::Reachability;
 use crate::core::{Age, Moment, Takeover, Term, Ttl, fnv1a};
-use crate::master::queue::QueueServer;
 use crate::master::read::{Content, Cursor, Page, Query, ReadFuture};
 use crate::master::{
     Command, ConnectionOwner, Eligibility, Fault, Listener, Master, MasterState, Need, Persistence,
@@ -21,12 +19,16 @@ use crate::master::{
 };
 use crate::settings::timing::{LONG_TIMEOUT, SINGLE_TRY_TIMEOUT};
 
+/// What a master's clock shows when it is created. A request may be older than that.
+const SOME_DATE: Duration = Duration::from_secs(1 << 30);
+
 pub(crate) struct MemoryMasterView {
     master: MemoryMaster,
     eligibility: Eligibility,
     /// The runtime that awaits a delayed reply if the command was sent outside any runtime.
     runtime: Handle,
-    listener: Arc<dyn Listener>,
+    /// The master notifies this client for as long as the listener lives.
+    _listener: Arc<dyn Listener>,
 }
 
 impl MemoryMasterView {
@@ -36,7 +38,8 @@ impl MemoryMasterView {
         owner: ConnectionOwner,
     ) -> Self {
         let listener = Arc::from(owner.listener);
-        master.memory().clients.connect(Arc::downgrade(&listener));
+        let client = Arc::downgrade(&listener);
+        master.memory().clients.connect(owner.client_name, client);
         if let Some(pause) = eligibility.quarantine.max_pause() {
             let mut memory = master.memory();
             memory.lowest_max_pause = memory.lowest_max_pause.min(pause);
@@ -45,12 +48,8 @@ impl MemoryMasterView {
             master,
             eligibility,
             runtime: owner.runtime,
-            listener,
+            _listener: listener,
         }
-    }
-
-    fn client(&self) -> Client {
-        Arc::downgrade(&self.listener)
     }
 
     fn refusal(&self, need: Need) -> Option<Fault> {
@@ -93,7 +92,7 @@ impl Master for MemoryMasterView {
             let answer = eligibility.flag_quarantined_extension(action, answer, server_term, now);
             reply.answer(answer, eligibility.clock.now());
         };
-        match self.master.send(&self.client(), command) {
+        match self.master.send(command) {
             Either::Left(answer) => deliver(answer),
             Either::Right(later) => {
                 // The library's thread must get its answers while the caller's runtime is blocked.
@@ -115,12 +114,8 @@ impl Master for MemoryMasterView {
     }
 
     fn send_unawaited(&self, release: &Arc<Command>) {
-        let mut memory = self.master.memory();
-        if let Some(Fault::Silent { .. }) = memory.refusal() {
-            memory.enqueue(&self.client(), release);
-        } else {
-            memory.leave_queue(release);
-        }
+        let now = self.eligibility.clock.now();
+        self.send(release, now, Need::Needed, ReplyTo::nobody());
     }
 
     fn retry_release(&self, release: UnconfirmedRelease) {
@@ -180,13 +175,18 @@ impl Master for MemoryMasterView {
         true
     }
 
-    /// Only fair requests queue here. Others poll, and a release ends their backoff early.
-    fn queue_server(&self) -> Option<QueueServer> {
-        self.outage().is_none().then(|| QueueServer {
-            id: fnv1a(self.address().as_bytes()),
-            is_only_for_fair_requests: true,
-            ..QueueServer::default()
-        })
+    fn keeps_queues(&self) -> bool {
+        self.refusal(Need::Needed).is_none()
+    }
+
+    fn server_id(&self) -> Option<u64> {
+        let id = fnv1a(self.address().as_bytes());
+        self.outage().is_none().then_some(id)
+    }
+
+    fn server_time(&self) -> Option<Duration> {
+        let time = self.master.origin().elapsed();
+        Some(self.master.memory().read_clock(SOME_DATE + time))
     }
 
     fn reply_timeout(&self) -> Duration {

@@ -39,7 +39,6 @@ pub(super) use self::session::encoding::Encoded;
 pub(super) use self::wire::server_error::ServerError;
 use super::{Command, Fault, Master, MasterState, Need, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
-use crate::master::queue::QueueServer;
 use crate::master::read::{ClientList, Content, Cursor, Page, Query, ReadFuture};
 
 pub(crate) struct RedisMaster {
@@ -147,20 +146,22 @@ impl Master for RedisMaster {
         })
     }
 
-    fn queue_server(&self) -> Option<QueueServer> {
-        self.link.queue_server()
+    fn keeps_queues(&self) -> bool {
+        self.link.keeps_queues()
     }
 
-    fn server_time(&self) -> Option<(Duration, Duration)> {
+    fn server_id(&self) -> Option<u64> {
+        let session = self.link.session().ok()?;
+        let can_grant = session.status.disqualified.is_none() && session.write_refusal().is_none();
+        can_grant.then_some(session.server_hash)
+    }
+
+    fn server_time(&self) -> Option<Duration> {
         self.link.server_time()
     }
 
     fn reply_timeout(&self) -> Duration {
         self.link.reply_timeout()
-    }
-
-    fn responds(&self) -> BoxFuture<'_, bool> {
-        Box::pin(self.link.responds())
     }
 
     fn state(&self, ttl: Ttl) -> BoxFuture<'_, MasterState> {
@@ -191,10 +192,6 @@ impl Master for RedisMaster {
     fn discovered_server(&self) -> Option<String> {
         self.link.discovery.as_ref()?;
         Some(self.link.session().ok()?.endpoint.name())
-    }
-
-    fn report_late_join(&self) {
-        self.link.report_late_join();
     }
 
     fn report_overdue(&self, need: Need) {

@@ -1,4 +1,4 @@
-//! A turn is a quorum's decision (P3): the rule of `scripts/queue.lua` and `waiting/`.
+//! A turn is a quorum's decision (P3): the rule of `queue/rule.lua` and `waiting/`.
 //!
 //! Each waiter joins the queue of every master with one arrival time, which may be wrong by any
 //! amount. While the lock is free, each master calls its earliest waiter. A waiter tries when a

@@ -135,7 +135,7 @@ impl World {
                 self.observe_take(master, client, packet, key, token, reply);
                 return Kind::Take;
             }
-            [b"EVAL", _, b"2", _, _, process, ..] if process.starts_with(PROCESS) => {
+            [b"EVAL", .., calls, process, _, _] if is_helper_key(calls) && is_process(process) => {
                 self.saw("a process queued");
             }
             [b"EVAL", _, b"2", key, _, token, _, _] => {
@@ -147,9 +147,7 @@ impl World {
             // A fenced acquisition, or the raise of its counter.
             [b"EVAL", _, b"2", key, _, token, _, _, _] => self.renewed(master, packet, key, token),
             [b"EVALSHA", ..] => self.saw("a script was not known"),
-            [b"EVAL", _, b"2", _, _, token, _] | [b"EVAL", _, b"4", _, _, _, _, token, _, _]
-                if !token.starts_with(PROCESS) =>
-            {
+            [b"EVAL", _, b"3" | b"5", .., token, _] => {
                 if matches!(reply, Reply::Int(2)) {
                     self.saw("a process woke the next");
                 }
@@ -312,17 +310,22 @@ fn as_set(words: &[Vec<u8>]) -> Option<Words> {
 
 /// The commands that one call of `each/` stands for, with their replies.
 fn runs_of_batch<'a>(words: &[Vec<u8>], reply: &'a Reply) -> Option<Vec<(Words, &'a Reply)>> {
-    let [eval, script, _, rest @ .., runs] = words else {
+    let [eval, script, count, rest @ .., runs] = words else {
         return None;
     };
     script
         .strip_suffix(b"return replies")
         .filter(|_| eval == b"EVAL")?;
     let runs: usize = String::from_utf8_lossy(runs).parse().ok()?;
-    let (keys, args) = rest.split_at(2 * runs);
-    let head = [eval.clone(), b"run".to_vec(), b"2".to_vec()];
+    let count: usize = String::from_utf8_lossy(count).parse().ok()?;
+    let (keys, args) = rest.split_at(count);
+    let head = [
+        eval.clone(),
+        b"run".to_vec(),
+        (count / runs).to_string().into(),
+    ];
     let each = keys
-        .chunks(2)
+        .chunks(count / runs)
         .zip(args.chunks(args.len() / runs))
         .enumerate();
     let each = each.map(|(index, (keys, args))| match reply {

@@ -25,8 +25,8 @@ const RELEASE_AND_WAKE: &str = script!(
     "format/base",
     "format/lock",
     "format/queue",
-    "wake",
-    "release_and_wake"
+    "queue/rule",
+    "queue/release"
 );
 const EXTEND: &str = script!("extend");
 const SWAP: &str = script!("swap");
@@ -50,15 +50,15 @@ const RELEASE_SHARED: &str = script!(
     "format/base",
     "format/lock",
     "format/queue",
-    "wake",
+    "queue/rule",
     "shared/release"
 );
 const JOIN: &str = script!(
     "format/base",
     "format/lock",
     "format/queue",
-    "join/base",
-    "join/plain"
+    "queue/rule",
+    "queue/join"
 );
 const READ_LOCKS: &str = script!("format/base", "format/lock", "format/queue", "read");
 
@@ -110,7 +110,7 @@ fn step() -> impl Strategy<Value = Step> {
     let connection = 0..CONNECTIONS;
     (connection, command()).prop_map(|(connection, (words, then_waits))| Step {
         // Some versions tell a client of all keys of a script that has read one of them.
-        connection: if words.get(2).is_some_and(|keys| keys == "2") {
+        connection: if words.get(2).is_some_and(|keys| keys == "2" || keys == "3") {
             CONNECTIONS - 1
         } else {
             connection
@@ -216,19 +216,11 @@ fn queued() -> impl Strategy<Value = Vec<String>> {
     let process = || proptest::sample::select(&PROCESSES);
     let release = proptest::sample::select(&[RELEASE_AND_WAKE, RELEASE_SHARED]);
     let queue = |key: &str| format!("{key}:queue");
+    let calls = |key: &str| format!("{key}:queue:since");
     prop_oneof![
-        (key(), process(), 0..2_u8).prop_map(move |(key, process, shares)| {
-            // Those who join in the same millisecond would have no order in the simulation.
-            let waited = if process == PROCESSES[0] {
-                "0"
-            } else {
-                "60000"
-            };
-            let queue = queue(key);
-            let shares = shares.to_string();
-            words(&[
-                "EVAL", JOIN, "2", key, &queue, process, "10000", waited, &shares,
-            ])
+        (key(), process(), 0..4_u8).prop_map(move |(key, process, score)| {
+            let (queue, calls, score) = (queue(key), calls(key), score.to_string());
+            words(&["EVAL", JOIN, "3", key, &queue, &calls, process, &score, "0"])
         }),
         (held(), process()).prop_map(move |([key, value, ttl], process)| {
             words(&[
@@ -243,7 +235,8 @@ fn queued() -> impl Strategy<Value = Vec<String>> {
             ])
         }),
         (release, key(), value(), process()).prop_map(move |(release, key, value, process)| {
-            words(&["EVAL", release, "2", key, &queue(key), value, process])
+            let (queue, calls) = (queue(key), calls(key));
+            words(&["EVAL", release, "3", key, &queue, &calls, value, process])
         }),
     ]
 }

@@ -50,8 +50,8 @@ impl Link {
         }
     }
 
-    /// Queues a command that wakes a waiter or leaves a lock's queue, without awaiting the reply.
-    /// Both commands are only hints (S19), and are dropped if the master is down or behind.
+    /// Queues a command that leaves a lock's queue, without awaiting the reply. It is only a hint
+    /// (S19), and is dropped if the master is down or behind.
     pub(crate) fn send_unawaited(&self, release: &Arc<Command>) {
         let queue = self.queue();
         if queue.liveness.state() != State::Down

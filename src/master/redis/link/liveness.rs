@@ -190,11 +190,6 @@ impl Liveness {
         matches!(self.state, State::Silent | State::Verifying)
     }
 
-    /// For how long the connection has answered nothing, if it is silent.
-    pub(super) fn silence(&self) -> Option<Duration> {
-        self.is_silent().then_some(self.silence)
-    }
-
     /// Whether the connection is silent, and has not even replied slowly since.
     pub(super) fn has_stopped_replying(&self) -> bool {
         self.is_silent() && self.replied_at < self.silent_since
@@ -427,12 +422,6 @@ impl Liveness {
     pub(super) fn is_catching_up(&self, limit: Duration) -> bool {
         let awaits_trial = self.trial_time < limit / 3 || self.state == State::Verifying;
         self.state != State::Down && (self.silence < limit || limit >= LONG_TIMEOUT && awaits_trial)
-    }
-
-    /// Whether a waiter's unanswered join should mark the link as silent. A short stall should not,
-    /// because the end of a silence wakes all waiters.
-    pub(super) fn is_join_overdue(&self, now: Instant) -> bool {
-        self.lag(now) >= REDIAL_SILENT_AFTER
     }
 
     /// Whether the lag is so high that new attempts would only time out and burden the server.

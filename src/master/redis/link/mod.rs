@@ -32,7 +32,6 @@ mod commands;
 mod handshake;
 mod liveness;
 mod parked;
-mod probe;
 mod reconnect;
 mod replicas;
 mod sender;
@@ -54,9 +53,7 @@ use tokio_util::sync::CancellationToken;
 use self::backlog::Backlog;
 use self::liveness::{Event, Liveness, State};
 use self::parked::ParkedCommands;
-use self::probe::LatestProbe;
 use crate::core::{Moment, Term};
-use crate::master::queue::QueueServer;
 use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::route::{Dialer, Discovery, Route};
 use crate::master::redis::session::{Cause, QueuedCommand, Session};
@@ -89,7 +86,6 @@ pub(crate) struct Link {
     /// round reads it. Looking it up in the state, together with a `CancellationToken` for a broken
     /// session, costs 5 % of the throughput with 512 tasks.
     reply_timeout: AtomicU64,
-    latest_probe: LatestProbe,
     /// Notified when the liveness changes its state or its timeout, and when the oldest unanswered
     /// command of a silent connection changes.
     state_changed: Notify,
@@ -179,7 +175,6 @@ impl Link {
                 has_ended: false,
             }),
             reply_timeout: AtomicU64::new(0),
-            latest_probe: LatestProbe::default(),
             state_changed: Notify::new(),
             last_connection: Mutex::default(),
             server_term: Mutex::default(),
@@ -277,24 +272,14 @@ impl Link {
         session.ok_or_else(|| queue.fault())
     }
 
-    pub(crate) fn queue_server(&self) -> Option<QueueServer> {
-        let queue = self.queue();
-        let (session, liveness) = (queue.session.as_ref()?, &queue.liveness);
-        let is_able = session.status.disqualified.is_none() && session.can_wake();
-        is_able.then(|| QueueServer {
-            id: session.server_hash,
-            silence: liveness.silence(),
-            round_trip: liveness.round_trip(),
-            shortest_round_trip: liveness.shortest_round_trip(),
-            reply_timeout: self.reply_timeout(),
-            refuses_writes: session.write_refusal().is_some(),
-            is_only_for_fair_requests: false,
-        })
+    pub(crate) fn keeps_queues(&self) -> bool {
+        let session = self.queue().session.clone();
+        session.is_some_and(|session| session.status.disqualified.is_none() && session.can_wake())
     }
 
-    pub(crate) fn server_time(&self) -> Option<(Duration, Duration)> {
+    pub(crate) fn server_time(&self) -> Option<Duration> {
         let session = self.queue().session.clone()?;
-        lock(&session.status.clock).range(self.master_info.eligibility.clock.now())
+        lock(&session.status.clock).estimate(self.master_info.eligibility.clock.now())
     }
 
     /// Like `session`, but waits for a connection in progress. Also waits for a silent connection,
@@ -335,12 +320,6 @@ impl Link {
             && !queue.liveness.is_behind(Instant::now());
         if !is_only_busy {
             self.handle(&mut queue, Event::Overdue);
-        }
-    }
-
-    pub(crate) fn report_late_join(&self) {
-        if self.queue().liveness.is_join_overdue(Instant::now()) {
-            self.report_overdue(Need::Optional);
         }
     }
 

@@ -15,7 +15,7 @@ use super::liveness::State;
 use super::replicas::ReplicaWatch;
 use super::switchover::{self, OldPrimary};
 use super::{address, handshake, sender, silence, upkeep};
-use crate::format::token::{ClientName, Token};
+use crate::format::token::ClientName;
 use crate::master::redis::link::Link;
 use crate::master::redis::route::{Dialled, Pushes};
 use crate::master::redis::session::{Cause, QueuedCommand, Session, ping};
@@ -262,20 +262,8 @@ async fn forward_pushes(link: &Link, session: &Session, pushes: &mut Pushes) {
                     continue;
                 }
                 let key = session.without_tag(key);
-                let notify = || match kind {
-                    b"free" => link.owner.listener.on_woken(key),
-                    b"wanted" => link.owner.listener.on_wanted(key),
-                    // A probe that only checks whether this process is subscribed.
-                    _ => true,
-                };
-                if !notify() {
-                    wake_next(link, key);
-                    // A local task may have just joined the queue, and `wake_next` has removed this
-                    // process from the queue. Wake that task, so that it joins again.
-                    if notify() && kind == b"wanted" {
-                        link.owner.listener.on_woken(key);
-                    }
-                }
+                let listener = &link.owner.listener;
+                listener.on_message(kind, key, &mut || leave_queue(link, key));
             }
             _ => {}
         }
@@ -284,11 +272,8 @@ async fn forward_pushes(link: &Link, session: &Session, pushes: &mut Pushes) {
     pending().await
 }
 
-/// Wakes the next process when no local task holds or awaits the lock, by releasing a dummy token.
-fn wake_next(link: &Link, key: &[u8]) {
-    let action = Action::ReleaseAndWake(link.owner.client_name);
-    let command = Command::new(action, key.into(), Token::none(false));
-    link.send_unawaited(&command);
+fn leave_queue(link: &Link, key: &[u8]) {
+    link.send_unawaited(&Command::leave(key.into(), link.owner.client_name));
 }
 
 /// Resends the unconfirmed releases. A release leaves the list when the server confirms it, or

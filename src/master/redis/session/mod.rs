@@ -126,6 +126,12 @@ impl Session {
         self.capabilities.can_wake && !self.denied_queues.are_all_denied()
     }
 
+    fn has_queue_for(&self, lock: &[u8]) -> bool {
+        self.capabilities.can_wake
+            && !self.denied_queues.is_denied(lock)
+            && (!self.is_sharded() || key::shares_slot_with_helpers(lock))
+    }
+
     /// Strips the cluster's hash tag from a key on the server.
     pub(crate) fn without_tag<'a>(&self, key: &'a [u8]) -> &'a [u8] {
         let tag = self.tag.as_deref().unwrap_or_default();
@@ -195,6 +201,9 @@ impl Session {
             && matches!(action, Action::TakeShared(..) | Action::Restore(_))
         {
             return Some(Fault::no_read_locks());
+        }
+        if matches!(action, Action::Join(_)) && !self.has_queue_for(&command.key) {
+            return Some(Fault::rejected("it keeps no queue for this lock", None));
         }
         // Read this before the fault. Otherwise a proof that arrives between the two reads would
         // leave the full quarantine in the fault.
@@ -391,13 +400,9 @@ impl Session {
     pub(crate) fn interpret_reply(
         &self,
         command: &Command,
-        mut answer: RedisResult<Value>,
+        answer: RedisResult<Value>,
         asked: Moment,
     ) -> Reply {
-        if let Ok(value) = &mut answer {
-            let time = protocol::take_server_time(command, value);
-            self.master_info.record_clock(&self.status, time, asked);
-        }
         let eligibility = &self.master_info.eligibility;
         let error = ServerError::of_answer(&answer);
         let mut reply = protocol::parse_reply(command, answer);

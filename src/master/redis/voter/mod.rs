@@ -82,7 +82,7 @@ pub(crate) struct ServerStatus {
     /// replace this term later.
     pub(crate) server_term: Term,
     pub(crate) replication: Replication,
-    /// The server's clock, as each `INFO` and each fair join has shown it.
+    /// The server's clock, as each `INFO` has shown it.
     pub(crate) clock: Mutex<ServerClock>,
     /// How long a replaced primary may keep granting locks. `None` if the master can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
@@ -262,12 +262,7 @@ impl MasterInfo {
     }
 
     /// Records the server's time, if a command that was sent at `asked` has just returned it.
-    pub(crate) fn record_clock(
-        &self,
-        status: &ServerStatus,
-        time: Option<Duration>,
-        asked: Moment,
-    ) {
+    fn record_clock(&self, status: &ServerStatus, time: Option<Duration>, asked: Moment) {
         if let Some(time) = time {
             lock(&status.clock).record(time, Some(asked), self.eligibility.clock.now());
         }

@@ -1,19 +1,15 @@
 //! Encodes lock commands as Redis commands, and parses their replies.
 
-use std::mem;
-use std::time::Duration;
-
 use ::redis::{Arg, Cmd, RedisError, RedisResult, Value, cmd};
 
 use super::sanitize::sanitize;
 use super::script::{self, LuaScript};
 use super::server_error::ServerError;
 use crate::core::Ttl;
-use crate::format::{key, permits, value};
-use crate::master::queue::{Advice, Join};
+use crate::format::{permits, value};
+use crate::master::queue::Advice;
 use crate::master::{Action, Answer, Command, Fault, LedgerParams, Reply};
 use crate::runtime::log::log;
-use crate::settings::timing::POLL_INTERVAL;
 
 /// The script keeps fencing counters below this, as larger numbers are inexact in Lua and JSON.
 const COUNT_LIMIT: i64 = 1 << 53;
@@ -32,10 +28,6 @@ pub(crate) fn encode(command: &Command, sends_source: bool) -> Cmd {
             }
             call
         }
-        (None, Action::Leave(client)) => cmd("ZREM")
-            .arg(command.queue())
-            .arg(client.channel())
-            .take(),
         (None, _) => cmd("GET").arg(&*command.key_on_server()).take(),
     }
 }
@@ -54,8 +46,8 @@ pub(crate) fn call_each<'a>(
     script: &LuaScript,
     commands: impl Iterator<Item = &'a Command>,
 ) -> Cmd {
-    // Each command adds its key count (always 2), its keys and its arguments to `all`. The call
-    // lists all keys first, and then all arguments.
+    // Each command adds its key count, its keys and its arguments to `all`. The call lists all keys
+    // first, and then all arguments.
     let mut all = Cmd::new();
     let mut runs = 0;
     for command in commands {
@@ -64,8 +56,9 @@ pub(crate) fn call_each<'a>(
     }
     let width = all.args_iter().len() / runs;
     let mut call = Cmd::with_capacity(4 + width * runs, script.text.len() + 256 * runs);
-    call.arg(script.call(true)).arg(2 * runs);
-    for positions in [1..3, 3..width] {
+    let keys = key_count(&all);
+    call.arg(script.call(true)).arg(keys * runs);
+    for positions in [1..1 + keys, 1 + keys..width] {
         for (index, word) in all.args_iter().enumerate() {
             if let Arg::Simple(word) = word
                 && positions.contains(&(index % width))
@@ -134,14 +127,11 @@ fn name(command: &Cmd) -> String {
 fn add_arguments_with_ledger(script: &mut Cmd, command: &Command, ledger: &LedgerParams) {
     let mut own = Cmd::with_capacity(8, 192 + 2 * command.key.len());
     add_arguments(&mut own, command);
-    let mut words = own.args_iter().filter_map(|word| match word {
+    let count = key_count(&own);
+    let mut words = own.args_iter().skip(1).filter_map(|word| match word {
         Arg::Simple(word) => Some(word),
         _ => None,
     });
-    let count = words
-        .next()
-        .and_then(|word| str::from_utf8(word).ok()?.parse().ok());
-    let count: usize = count.expect("the number of keys comes first");
     script.arg(count + 1);
     for key in words.by_ref().take(count) {
         script.arg(key);
@@ -151,6 +141,15 @@ fn add_arguments_with_ledger(script: &mut Cmd, command: &Command, ledger: &Ledge
         script.arg(argument);
     }
     script.arg(ledger.birth.as_deref().unwrap_or_default());
+}
+
+/// The number of keys, with which [`add_arguments`] has begun.
+fn key_count(arguments: &Cmd) -> usize {
+    let count = arguments.args_iter().next().and_then(|word| match word {
+        Arg::Simple(word) => str::from_utf8(word).ok()?.parse().ok(),
+        _ => None,
+    });
+    count.expect("the number of keys comes first")
 }
 
 /// Adds the number of keys, the keys and the arguments of the command's script.
@@ -171,10 +170,6 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             generation,
         )
     };
-    let join = |join: Join| {
-        let interval = POLL_INTERVAL.as_millis() as u64;
-        (join.client_name.channel(), interval, join.waited_millis)
-    };
     match command.action {
         Action::TakeFenced(ask) => script.arg(counter(command.key_life(ask.ttl), ask.life)),
         Action::Raise { count, life } => script.arg(counter(count, life)),
@@ -190,18 +185,16 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
         | Action::TakeShared(ttl, None)
         | Action::Restore(ttl)
         | Action::Extend { ttl, .. } => script.arg((1, key, token, command.key_life(ttl))),
-        Action::ReleaseAndWake(client) => match permits::parse_key(&command.key) {
-            // The release of a permit also names the semaphore's queue and its reservations.
-            Some((semaphore, _)) if !command.token.is_shared() => {
-                let queue = command.on_server(&key::queue(&semaphore));
-                let reserved = command.on_server(&key::reservations(&semaphore));
-                script.arg((4, key, command.queue(), queue, reserved));
-                // The last argument marks a release without a token. Such a release passes on a
-                // permit that was offered to this client, but that no local task can use.
-                script.arg((token, client.channel(), u8::from(command.token.is_none())))
+        Action::ReleaseAndWake(client) => {
+            let queue = command.queue_and_calls(&command.key);
+            match permits::parse_key(&command.key).filter(|_| !command.token.is_shared()) {
+                Some((semaphore, _)) => {
+                    script.arg((5, key, &queue, &command.queue_and_calls(&semaphore)))
+                }
+                None => script.arg((3, key, &queue)),
             }
-            _ => script.arg((2, key, command.queue(), token, client.channel())),
-        },
+            .arg((token, client.channel()))
+        }
         Action::KeepFor(ttl) => {
             let kept = command.token.min_hold_value();
             script.arg((1, key, token, kept, command.key_life(ttl)))
@@ -210,29 +203,16 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             let life = command.key_life(swap.life(ttl));
             script.arg((1, key, swap.values(&command.token), life))
         }
-        Action::Join(joining, silent) => {
-            let is_shared = u8::from(command.token.is_shared());
-            script.arg((2, key, command.queue(), join(joining), is_shared));
-            match silent {
-                Some(score) => script.arg(score),
-                None => script.arg(""),
-            };
-            match joining.order {
-                Some(order) => script.arg((order.reaction_millis, order.sent_at)),
-                None => script.arg(joining.has_missed_turn.then_some(1)),
+        Action::Join(join) => {
+            script.arg(2 + join.permits.max(1));
+            if join.permits == 0 {
+                script.arg(key);
             }
-        }
-        Action::JoinSemaphore {
-            join: joining,
-            permits,
-            wanted,
-        } => {
-            script.arg(2 + permits).arg(command.queue());
-            for number in 0..permits {
+            for number in 0..join.permits {
                 script.arg(&*permits::permit(key, number));
             }
-            let reserved = command.on_server(&key::reservations(&command.key));
-            script.arg((reserved, join(joining), wanted))
+            script.arg(&command.queue_and_calls(&command.key));
+            script.arg((join.client_name.channel(), join.score, join.wanted))
         }
         _ => script.arg((1, key, token)),
     };
@@ -244,12 +224,12 @@ pub(crate) fn parse_reply(command: &Command, answer: RedisResult<Value>) -> Repl
     match (command.action, answer.and_then(Value::extract_error)) {
         (Action::Take(_) | Action::Restore(_), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Take(_) | Action::Restore(_), Ok(Value::Nil)) => Ok(Answer::No),
-        (Action::TakeShared(..), Ok(Value::Int(2))) => Ok(Answer::OthersWait),
+        (Action::TakeShared(..), Ok(Value::Int(2))) => Ok(Answer::No),
         (Action::TakeFenced(_), Ok(Value::Int(count))) => parse_count(count),
         (Action::TakeFenced(_), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::ReleaseAndWake(_), Ok(Value::Int(2))) => Ok(Answer::WokeAnother),
-        (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(Value::Nil)) => Ok(Answer::No),
-        (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(value)) => parse_advice(&value),
+        (Action::Join(_), Ok(Value::Nil)) => Ok(Answer::No),
+        (Action::Join(_), Ok(value)) => parse_advice(&value),
         // These are replies to `SET … IFEQ`, which is used on a server without scripts.
         (action, Ok(Value::Okay)) if may_be_conditional_set(action) => Ok(Answer::Yes),
         (action, Ok(Value::Nil)) if may_be_conditional_set(action) => Ok(Answer::No),
@@ -279,7 +259,7 @@ pub(crate) fn parse_reply(command: &Command, answer: RedisResult<Value>) -> Repl
 }
 
 fn parse_advice(value: &Value) -> Reply {
-    let items = value.as_sequence().unwrap_or(std::slice::from_ref(value));
+    let items = value.as_sequence().unwrap_or_default();
     let number = |item: &Value| match item {
         Value::Int(number) => Some(*number),
         _ => None,
@@ -287,21 +267,6 @@ fn parse_advice(value: &Value) -> Reply {
     let numbers: Option<Vec<i64>> = items.iter().map(number).collect();
     let advice = numbers.and_then(|numbers| Advice::parse(&numbers));
     advice.map(Answer::Advice).ok_or_else(mismatched_reply)
-}
-
-/// Removes the server's time from the reply to a fair join, which leaves the reply to any join.
-pub(crate) fn take_server_time(command: &Command, answer: &mut Value) -> Option<Duration> {
-    let (Action::Join(Join { order: Some(_), .. }, _), Value::Array(pair)) =
-        (command.action, &mut *answer)
-    else {
-        return None;
-    };
-    let [Value::Int(millis), advice] = &mut pair[..] else {
-        return None;
-    };
-    let time = Duration::from_millis((*millis).try_into().ok()?);
-    *answer = mem::replace(advice, Value::Nil);
-    Some(time)
 }
 
 /// The fault for a reply that can't belong to its command. The reply is not quoted, because it may

@@ -18,7 +18,7 @@ pub(crate) fn changed_keys(push: &PushInfo) -> Option<impl Iterator<Item = &[u8]
     }))
 }
 
-/// Splits a published message, `<kind>:<key>`, into its kind (`free` or `wanted`) and the key.
+/// Splits a published message, `<kind>:<key>`, into its kind and the key.
 pub(crate) fn parse_message(push: &PushInfo) -> (&[u8], &[u8]) {
     let text = match push.data.get(1) {
         Some(Value::BulkString(text)) => text.as_slice(),

@@ -4,7 +4,6 @@ use std::sync::LazyLock;
 
 use ::redis::Script;
 
-use crate::format::permits;
 use crate::master::{Action, Command};
 
 /// A script as it is sent: without indentation and whole-line comments.
@@ -32,8 +31,7 @@ macro_rules! ledger_forms {
 }
 
 ledger_forms! {
-    READS_LOCK: => "restore_keys(1, 1) return script()";
-    READS_PERMITS: => "restore_keys(2, #KEYS - 1) return script()";
+    READS_LOCKS: => "restore_keys(1, #KEYS - 2) return script()";
     READS_ALL: => "restore_keys(1, #KEYS) return script()";
     SETS_TOKEN: "ledger/sweep", "ledger/record", "ledger/lock" => "return change_lock(script, ARGV[1])";
     DELETES_TOKEN: "ledger/sweep", "ledger/record", "ledger/release" => "return release_lock(script)";
@@ -58,17 +56,14 @@ scripts! {
     EXTEND: "extend" => SETS_TOKEN;
     EXTEND_SHARED: "format/base", "format/lock", "shared/clock", "shared/extend", "shared/share" => SETS_SHARE;
     RELEASE: "release" => DELETES_TOKEN;
-    RELEASE_AND_WAKE: "format/base", "format/queue", "wake", "release_and_wake" => DELETES_TOKEN;
-    RELEASE_SHARED: "format/base", "format/lock", "format/queue", "wake", "shared/release" => SETS_SHARE;
+    RELEASE_AND_WAKE: "format/base", "format/lock", "format/queue", "queue/rule", "queue/release" => DELETES_TOKEN;
+    RELEASE_SHARED: "format/base", "format/lock", "format/queue", "queue/rule", "shared/release" => SETS_SHARE;
     KEEP_SHARED: "format/base", "format/lock", "shared/clock", "shared/keep" => SETS_SHARE;
-    RELEASE_PERMIT: "format/base", "format/queue", "wake", "permit/offer", "permit/release" => DELETES_TOKEN;
     BATCH: "batch";
     TAKE_EACH_FENCED: "each/begin", "take_fenced", "each/end";
     TAKE_EACH_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "each/begin", "shared/take", "shared/share", "each/end";
-    RELEASE_EACH_SHARED: "format/base", "format/lock", "format/queue", "wake", "each/begin", "shared/release", "each/end";
-    JOIN: "format/base", "format/lock", "format/queue", "join/base", "join/plain" => READS_LOCK;
-    FAIR_JOIN: "format/base", "format/lock", "format/queue", "join/base", "join/fair" => READS_LOCK;
-    JOIN_SEMAPHORE: "format/base", "format/lock", "format/queue", "permit/offer", "permit/join" => READS_PERMITS;
+    RELEASE_EACH_SHARED: "format/base", "format/lock", "format/queue", "queue/rule", "each/begin", "shared/release", "each/end";
+    JOIN: "format/base", "format/lock", "format/queue", "queue/rule", "queue/join" => READS_LOCKS;
     READ: "format/base", "format/lock", "format/queue", "read" => READS_ALL;
     SWAP: "swap" => SWAPS_TOKEN;
     SET_MARKER: "format/base", "set_marker" => SETS_TOKEN;
@@ -81,17 +76,14 @@ scripts! {
 }
 
 /// The scripts that each connection loads.
-pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 10] = [
+pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 7] = [
     &READ,
     &TAKE_FENCED,
     &TAKE_SHARED,
     &RELEASE,
     &RELEASE_AND_WAKE,
     &RELEASE_SHARED,
-    &RELEASE_PERMIT,
     &JOIN,
-    &FAIR_JOIN,
-    &JOIN_SEMAPHORE,
 ];
 
 /// The script that executes this command; `None` if the command needs no script.
@@ -114,18 +106,12 @@ fn without_ledger(command: &Command) -> Option<&'static LuaScript> {
         (Action::Extend { .. }, false) => &EXTEND,
         (Action::Extend { .. }, true) => &EXTEND_SHARED,
         (Action::Release, false) => &RELEASE,
-        (Action::ReleaseAndWake(_), false) if permits::parse_key(&command.key).is_some() => {
-            &RELEASE_PERMIT
-        }
         (Action::ReleaseAndWake(_), false) => &RELEASE_AND_WAKE,
         (Action::Release | Action::ReleaseAndWake(_), true) => &RELEASE_SHARED,
         (Action::KeepFor(_), true) => &KEEP_SHARED,
         (Action::KeepFor(_) | Action::Swap(..), _) => &SWAP,
-        (Action::Join(join, _), _) if join.order.is_some() => &FAIR_JOIN,
-        (Action::Join(..), _) => &JOIN,
-        (Action::JoinSemaphore { .. }, _) => &JOIN_SEMAPHORE,
-        (Action::Take(_) | Action::Check | Action::ReadMarker | Action::Leave(_), _)
-        | (Action::Restore(_), false) => {
+        (Action::Join(_), _) => &JOIN,
+        (Action::Take(_) | Action::Check | Action::ReadMarker, _) | (Action::Restore(_), false) => {
             return None;
         }
     })

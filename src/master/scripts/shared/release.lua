@@ -1,9 +1,7 @@
--- Releases a read lock, and wakes the next process if it was the last one. Uses wake.lua.
--- KEYS[1]: the lock; KEYS[2]: its queue, unless nobody is to be woken; ARGV[1]: the token;
--- ARGV[2]: the process.
--- Returns 0: it had no share, 1: released, 2: released, and another process was woken.
--- Releasing a share that was refused here wakes nobody, because a process that was already woken
--- may be acquiring the lock.
+-- Releases a read lock, and calls the next process if it was the last one. Uses queue/rule.lua.
+-- KEYS[1]: the lock; KEYS[2], KEYS[3]: its queue and calls, unless nobody is to be called;
+-- ARGV[1]: the token.
+-- Returns 0: it had no share, 1: released, 2: released, and a process is due.
 if call_typed('ZREM', KEYS[1], ARGV[1]) ~= 1 then
   return 0
 elseif redis.call('EXISTS', unpack(KEYS)) == 0 then
@@ -17,7 +15,6 @@ if last then
     return 1
   end
 end
--- A reader also wakes the next process when it acquires. That one may not have had time to react.
--- The share is gone, so an error would be a wrong answer. Waiters that can't be woken poll (S19).
-local is_allowed, is_woken = pcall(function() return KEYS[2] and wake(KEYS[1], KEYS[2], ARGV[2], true) end)
-return is_allowed and is_woken and 2 or 1
+-- The share is gone, so an error would be a wrong answer. Waiters that can't be called poll (S19).
+local is_allowed, is_due = pcall(function() return KEYS[2] and call_next(KEYS[2], KEYS[3], KEYS[1], 0, 0, true) end)
+return is_allowed and is_due and 2 or 1

@@ -46,7 +46,7 @@ impl Server {
         let draw = self.statistics.commands.wrapping_mul(0x9e37_79b9) >> 16;
         if draw.checked_rem(self.options.evicts_once_in) == Some(0) {
             self.evict(now, |key| {
-                !key.ends_with(b":queue") && !key.ends_with(b":any:since")
+                !key.ends_with(b":queue") && !key.ends_with(b":queue:since")
             });
         }
     }

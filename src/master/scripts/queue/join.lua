@@ -1,0 +1,125 @@
+-- Adds a process to the queue of a lock or a semaphore, and calls those that are due. Uses rule.lua.
+-- KEYS: the lock, or all permits; then the queue and its calls. ARGV[1]: the process; ARGV[2]: its
+-- score; ARGV[3]: how many permits it can use, or 0 for a lock.
+-- Returns one of these (`Advice` in src/master/queue.rs):
+-- {0, number, ...}: the process is due, and these keys are free for it.
+-- {1, milliseconds}: it is first, and should join again after this time unless it is called.
+-- {2, milliseconds}: the same for a process that is not first.
+-- {3, milliseconds}: the same for a process that is first, but that the holder will not call.
+-- {4, milliseconds}: it is first, and due after this time, when a minimum hold ends.
+-- nil: one of the keys is an application's, so nobody can queue on this master (S21).
+local DUE, FIRST, BEHIND, UNANNOUNCED, HOLD_ENDS = 0, 1, 2, 3, 4
+local process, arrival, wanted = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
+local count = #KEYS - 2
+local room = {queue = KEYS[count + 1], calls = KEYS[count + 2], keys = {}, free = {}}
+
+-- The token of an exclusive lock, and the milliseconds until the key expires.
+local token, left
+
+local function read_lock()
+  local key = KEYS[1]
+  left = redis.call('PTTL', key)
+  -- false: there is no key. nil: it is no string.
+  token = left >= 0 and call_typed('GET', key)
+  room.keys[0], room.free[1] = key, left == -2 and 0 or nil
+  room.readers = token == nil and 1 or 0
+  return left ~= -1 and (token ~= nil or read_lock_end(key)) and #(token or '') <= LONGEST_VALUE
+end
+
+-- The tokens of a semaphore's permits, and the numbers of those that are held.
+local tokens, held = {}, {}
+
+local function read_permits()
+  tokens = redis.pcall('MGET', unpack(KEYS, 1, count))
+  if tokens.err then
+    -- The ACL does not allow MGET.
+    tokens = {}
+    for index = 1, count do
+      tokens[index] = redis.pcall('GET', KEYS[index])
+    end
+  end
+  -- Each request starts at another permit, but at the same one on all masters.
+  for step = 1, count do
+    local number = (math.floor(arrival / 2) + step) % count
+    room.keys[number] = KEYS[number + 1]
+    table.insert(tokens[number + 1] and held or room.free, number)
+  end
+  -- MGET returns nil both for a free permit and for a key of another type, so check a sample.
+  local sample = room.free[1] or held[1]
+  local value = tokens[sample + 1]
+  local life = not (type(value) == 'string' and is_token(value)) and redis.call('PTTL', room.keys[sample])
+  return not life or life == -2 or life >= 0 and type(value) == 'string' and #value <= LONGEST_VALUE
+end
+
+-- The next process besides the caller, if it is ahead of the caller.
+local function next_ahead(queued)
+  for member, score in queued do
+    if member ~= process then
+      return (score < arrival or score == arrival and member < process) and member or nil
+    end
+  end
+end
+
+local function advise_on_lock(queued)
+  local owner, is_hold, first = owner_of(token), is_min_hold(token), next_ahead(queued)
+  local until_expiry = math.min(left + 1, POLL_INTERVAL)
+  if first == owner and not is_hold then
+    -- A holder that has queued stays first, and its release calls the next, unless it dies.
+    return {BEHIND, next_ahead(queued) and POLL_INTERVAL or until_expiry}
+  end
+  -- Any other holder must be told that there are waiters.
+  local will_call = is_hold or owner == process or is_token(token) and tell(owner, 'wanted:', KEYS[1])
+  if not first then
+    return {is_hold and left < POLL_INTERVAL and HOLD_ENDS or will_call and FIRST or UNANNOUNCED, until_expiry}
+  elseif is_hold and owner == process then
+    -- The holder's process has just made way for this one, which must learn when the hold ends.
+    tell(first, 'join:', KEYS[1])
+  end
+  return {BEHIND, POLL_INTERVAL}
+end
+
+-- The release of a permit always calls. The first process checks when the minimum holds expire, and a
+-- few of the other permits.
+local function advise_on_permits(queued)
+  if next_ahead(queued) then
+    return {BEHIND, POLL_INTERVAL}
+  end
+  local kind, sleep = FIRST, POLL_INTERVAL
+  for index, number in ipairs(held) do
+    local value = tostring(tokens[number + 1])
+    if is_min_hold(value) or index <= 4 then
+      local life = redis.call('PTTL', room.keys[number])
+      sleep = life >= 0 and math.min(life + 1, sleep) or sleep
+    end
+    -- The library's tokens end in a UUID of version 8.
+    if not is_min_hold(value) and (#value < 44 or string.sub(value, -20, -20) ~= '8') then
+      kind = UNANNOUNCED
+    end
+  end
+  return {kind, sleep}
+end
+
+local queued = (wanted == 0 and read_lock or read_permits)() and members(room.queue)
+if not queued then
+  return false
+end
+-- This is the first write, so a server that is out of memory refuses it, as it would the attempt.
+redis.call('ZADD', room.queue, ARGV[2], process)
+redis.call('PEXPIRE', room.queue, QUEUE_TTL)
+call_typed('ZREM', room.calls, process)
+if token then
+  return advise_on_lock(queued)
+elseif wanted > 0 and not room.free[1] then
+  return advise_on_permits(queued)
+end
+
+local result = call_due(room, members(room.queue), process, wanted)
+if not result then
+  return false
+elseif result.own then
+  return {DUE, unpack(result.own)}
+elseif result.other then
+  return {BEHIND, result.wait}
+end
+-- Nobody is due, so a writer is first, and waits for readers.
+return {head(room.queue) == process and FIRST or BEHIND, math.min(left + 1, POLL_INTERVAL)}

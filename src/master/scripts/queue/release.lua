@@ -1,0 +1,37 @@
+-- Deletes a lock if it still has the holder's token, takes a process out of the queue, and calls the
+-- next. A process that has no lock to release sends a token of zeros. Uses rule.lua.
+-- KEYS[1]: the lock; KEYS[2], KEYS[3]: its queue and calls; for a permit, KEYS[4] and KEYS[5] are
+-- those of its semaphore. ARGV[1]: the token; ARGV[2]: the process.
+-- Returns 0: not the holder's, 1: deleted, 2: deleted, and another process is due.
+local key, process = KEYS[1], ARGV[2]
+local token = call_typed('GET', key)
+local is_own, has_no_lock = token == ARGV[1], not string.find(ARGV[1], '[^0]')
+
+local function pass_on(queue, calls, number, readers)
+  if is_own or token == false then
+    return call_next(queue, calls, key, number, readers, is_own, process)
+  elseif not has_no_lock then
+    return false
+  elseif token == nil then
+    return readers and read_lock_end(key) and call_next(queue, calls, key, 0, 1, false, process)
+  end
+  -- Only the first process watches a key that no release will announce. It may be new to that role.
+  local first = (is_min_hold(token) or not is_token(token)) and head(queue)
+  return first and tell(first, 'join:', key) and false
+end
+
+-- The queues come first: if the ACL forbids them, the plain release that follows still finds the key.
+remove(KEYS[2], KEYS[3], process)
+local is_another_due = pass_on(KEYS[2], KEYS[3], 0, 0)
+if KEYS[4] then
+  -- The holder of a permit has left the semaphore's queue, and may have joined for another task.
+  if has_no_lock then
+    remove(KEYS[4], KEYS[5], process)
+  end
+  is_another_due = pass_on(KEYS[4], KEYS[5], tonumber(string.match(key, '%d+$'))) or is_another_due
+end
+if not is_own then
+  return 0
+end
+redis.call('DEL', key)
+return is_another_due and 2 or 1
