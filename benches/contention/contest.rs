@@ -1,6 +1,5 @@
 //! How fast a lock changes hands, and who gets it.
 
-use std::iter::zip;
 use std::time::Duration;
 
 use redquorum_benches::Bar::Ratio;
@@ -64,10 +63,10 @@ pub async fn measure(row: &str, options: &Options) -> Vec<Figure> {
     .await
 }
 
-/// One master begins to answer 30 ms later. For redquorum, it is the one with the lock's queue.
-pub async fn slow_master(options: &Options) -> Vec<Figure> {
+/// One master begins to answer 30 ms later.
+pub async fn slow_master(section: u64, options: &Options) -> Vec<Figure> {
     const UNCOUNTED: f64 = 2.0;
-    let contest = Contest(&[1; 8], 20, 0);
+    let contest = Contest(&[1; 8], section, 0);
     take_turns(&SUBJECTS, options, async |subject| {
         let fleet = Fleet::start(5).await;
         let proxies = fleet.proxies().await;
@@ -76,14 +75,7 @@ pub async fn slow_master(options: &Options) -> Vec<Figure> {
         let mut contenders = starting.await;
         let term = contender::begin(&mut contenders, UNCOUNTED + options.seconds).await;
         sleep(Duration::from_millis(1100)).await;
-        let mut waiters = Vec::new();
-        for server in fleet.iter() {
-            waiters.push(server.ask::<usize>("ZCARD {lock}:queue").await);
-        }
-        let (slow, _) = zip(&proxies, waiters)
-            .max_by_key(|(_, count)| *count)
-            .expect("five masters");
-        slow.both(Flow::Delay(Duration::from_millis(15)));
+        proxies[0].both(Flow::Delay(Duration::from_millis(15)));
         let tenures = contender::tenures(&mut contenders).await.concat();
         let timeline = Timeline::new(tenures, term.from + UNCOUNTED, term.until);
         timeline.readings([None, Some(1000.0), Some(1.5)])

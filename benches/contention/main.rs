@@ -28,7 +28,7 @@ const SUBJECTS: [Subject; 2] = [Subject::Rslock, Subject::Redquorum];
 
 /// What is done with the lock is a *section*. What is done without it is a *pause*. A row
 /// has one process, or one task in each process, unless it gives their number.
-const ROWS: [Row; 24] = [
+const ROWS: [Row; 25] = [
     ("one-process", "16 tasks; section 1 ms, pause 20 ms"),
     (
         "small-fleet",
@@ -44,8 +44,9 @@ const ROWS: [Row; 24] = [
     ),
     (
         "slow-master",
-        "8 processes; section 20 ms; the queue's master slows by 30 ms",
+        "8 processes; section 20 ms; one master slows by 30 ms",
     ),
+    ("slow-master-brief", "the same with a section of 2 ms"),
     ("fairness-2x2", "2 processes of 2 tasks; section 5 ms"),
     ("fairness-2x3", "2 processes of 3 tasks; section 5 ms"),
     ("fairness-3x2", "3 processes of 2 tasks; section 5 ms"),
@@ -94,7 +95,8 @@ async fn main() -> ExitCode {
         "fair-processes" => contest::fair(Contest(&[1; 8], 1, 0), options).await,
         "fair-fleet" => contest::fair(Contest(&[4; 4], 1, 0), options).await,
         "fair-local" => contest::fair(Contest(&[16], 1, 0), options).await,
-        "slow-master" => contest::slow_master(options).await,
+        "slow-master" => contest::slow_master(20, options).await,
+        "slow-master-brief" => contest::slow_master(2, options).await,
         "idle-waiters" => waiting::for_one_lock(options).await,
         "hand-over" => waiting::for_a_release(options).await,
         "dead-holder" => waiting::for_an_expiry(options).await,

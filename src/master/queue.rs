@@ -18,6 +18,8 @@ pub(crate) struct Join {
     pub(crate) permits: u16,
     /// How many permits the process can use, up to [`FreeKeys::CAPACITY`]. 0 for a lock.
     pub(crate) wanted: u8,
+    /// For how long the process leaves a permit to a later one that was called for it. 0 for a lock.
+    pub(crate) patience_millis: u16,
 }
 
 /// A master's reply to a [`Join`].
@@ -52,6 +54,11 @@ impl FreeKeys {
     /// The most permits in one reply. Every lease stores a reply for each master, so replies must
     /// stay small.
     pub(crate) const CAPACITY: usize = 8;
+
+    /// The key for which the waiter is due. The others are spare.
+    pub(crate) fn first(&self) -> u16 {
+        self.numbers[0]
+    }
 
     pub(crate) fn numbers(&self) -> &[u16] {
         &self.numbers[..self.length.into()]

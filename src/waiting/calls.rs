@@ -22,13 +22,20 @@ pub(super) struct Heard {
     /// Each master's reply, with what is left of its wait. `None` if the master has not answered, can't
     /// vote, or keeps no queue.
     advice: SmallVec<[Option<Advice>; 5]>,
-    /// The masters that have called by a message, each with the number of its key, oldest first.
-    messages: SmallVec<[(usize, u16); 5]>,
+    /// The calls, by a reply or by a message.
+    calls: SmallVec<[Call; 5]>,
     /// The masters whose message may be meant for an earlier request of this process.
     doubtful: MasterSet,
     is_fair: bool,
     /// The time since a quorum had answered.
     elapsed: Duration,
+}
+
+struct Call {
+    master: usize,
+    /// The number of the permit, or 0 for a lock.
+    number: u16,
+    age: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,40 +51,52 @@ pub(super) enum Next {
 }
 
 impl Heard {
-    pub(super) fn of(replies: &Replies, calls: &Calls, is_fair: bool, elapsed: Duration) -> Self {
+    pub(super) fn of(
+        replies: &Replies,
+        messages: &Calls,
+        is_fair: bool,
+        elapsed: Duration,
+    ) -> Self {
         let (masters, now) = (replies.masters(), replies.now());
-        let aged = |master: usize| match replies.advice(master)? {
-            Advice::Wait { position, millis } => {
-                let age = now.since(replies.arrived(master)?).as_millis() as u32;
-                let millis = millis.saturating_sub(age);
-                Some(Advice::Wait { position, millis })
-            }
-            due => Some(due),
-        };
         let mut heard = Self {
             quorum: masters.settings.quorum,
-            advice: (0..masters.all.len()).map(aged).collect(),
-            messages: SmallVec::new(),
+            advice: SmallVec::new(),
+            calls: SmallVec::new(),
             doubtful: MasterSet::EMPTY,
             is_fair,
             elapsed,
         };
-        // The call of a master that has not taken this join does not count. Nor does one that the master
-        // has sent before its reply. Different tasks receive the two, so their order is unclear if they
-        // come together. A fair request then doubts the call, because it must not pass anybody.
-        for call in &calls.latest {
-            let has_joined = replies.advice(call.master).is_some();
-            let Some(replied) = replies.arrived(call.master).filter(|_| has_joined) else {
+        for master in 0..masters.all.len() {
+            // The call of a master that has not taken this join does not count.
+            let Some((mut advice, replied)) = replies.advice(master).zip(replies.arrived(master))
+            else {
+                heard.advice.push(None);
                 continue;
             };
-            let (reply_age, call_age) = (now.since(replied), call.arrived.elapsed());
-            if is_fair && reply_age < call_age + SCHEDULING_DELAY
-                || call_age > reply_age + SAME_MOMENT
-            {
-                heard.doubtful.insert(call.master);
-            } else {
-                heard.messages.push((call.master, call.number));
+            let reply_age = now.since(replied);
+            let message = messages.latest.iter().find(|call| call.master == master);
+            let mut call = message.map(|call| (call.number, call.arrived.elapsed()));
+            // Nor does a message from before the reply. Different tasks receive the two, so their order
+            // is unclear if they come together. A fair request must not pass anybody, and then doubts it.
+            let is_doubtful = |(_, age): &mut (u16, Duration)| {
+                *age > reply_age + SAME_MOMENT || is_fair && *age + SCHEDULING_DELAY > reply_age
+            };
+            if call.take_if(is_doubtful).is_some() {
+                heard.doubtful.insert(master);
             }
+            match &mut advice {
+                Advice::Due(free) => call = call.or(Some((free.first(), reply_age))),
+                Advice::Wait { millis, .. } => {
+                    *millis = millis.saturating_sub(reply_age.as_millis() as u32);
+                }
+            }
+            heard.advice.push(Some(advice));
+            let call = call.map(|(number, age)| Call {
+                master,
+                number,
+                age,
+            });
+            heard.calls.extend(call);
         }
         heard
     }
@@ -85,13 +104,12 @@ impl Heard {
     /// Decides what to do now. Behind a holder that calls nobody, the first waiter polls after
     /// `poll_delay`.
     pub(super) fn next(&self, poll_delay: Duration) -> Next {
-        let due = self.select(|advice| matches!(advice, Some(Advice::Due(_))));
         // Nobody extends a minimum hold, so its end is as good as a call. But a fair request must ask
         // whether an earlier one has joined meanwhile.
         let ended_hold = Some(Advice::wait(Position::HoldEnds, Duration::ZERO));
-        let mut callers = due.union(self.select(|advice| advice == ended_hold && !self.is_fair));
-        for (master, _) in &self.messages {
-            callers.insert(*master);
+        let mut callers = self.select(|advice| advice == ended_hold && !self.is_fair);
+        for call in &self.calls {
+            callers.insert(call.master);
         }
         if self.is_quorum(callers) {
             return Next::Try(callers);
@@ -101,7 +119,8 @@ impl Heard {
 
         // Each master has said when the waiter may be due without a message. A quorum must agree, so a
         // key that stays or expires on a minority changes nothing.
-        let is_stuck = self.is_quorum(due.union(self.select(|advice| advice.is_none())));
+        let due_or_absent = self.select(|advice| !matches!(advice, Some(Advice::Wait { .. })));
+        let is_stuck = self.is_quorum(due_or_absent);
         let wait_for = |(master, advice): (usize, &Option<Advice>)| match (*advice)? {
             Advice::Wait { position, millis } if !callers.contains(master) => {
                 let longest = match position {
@@ -134,33 +153,28 @@ impl Heard {
         !self.is_quorum(others)
     }
 
-    /// The permit for which each master has called, oldest first.
+    /// The permit for which each master has called.
     pub(super) fn promised(&self) -> impl Iterator<Item = (usize, u16)> {
-        let replies = (0..self.advice.len())
-            .filter_map(|master| Some((master, *self.named_in_reply(master).first()?)));
-        replies.chain(self.messages.iter().copied())
+        self.calls.iter().map(|call| (call.master, call.number))
     }
 
     /// The permits to try: first this waiter's, and then those that a quorum has named as spare.
     ///
-    /// Masters that see two releases in different orders call a waiter for different permits. The
-    /// latest call is the least likely to be stale.
+    /// Masters that see two releases in different orders call a waiter for different permits. No master
+    /// gives two waiters the same, so all follow the last master in the list, unless its call is old.
     pub(super) fn permits(&self) -> Vec<u16> {
-        let support = |number: u16| {
-            let has_named = |master: &usize| {
-                self.named_in_reply(*master).contains(&number)
-                    || self.messages.contains(&(*master, number))
-            };
-            (0..self.advice.len()).filter(has_named).count()
+        let newest = self.calls.iter().map(|call| call.age).min();
+        let is_recent = |call: &&Call| Some(call.age.saturating_sub(SCHEDULING_DELAY)) <= newest;
+        let Some(followed) = self.calls.iter().rfind(is_recent) else {
+            return Vec::new();
         };
-        let promised = self.promised().map(|(_, number)| number);
-        let mut permits = Vec::from_iter(promised.max_by_key(|number| support(*number)));
-        for number in (0..self.advice.len()).flat_map(|master| self.named_in_reply(master)) {
-            if self.quorum.is_met_by(support(*number)) && !permits.contains(number) {
-                permits.push(*number);
-            }
-        }
-        permits
+        let is_spare = |number: &&u16| {
+            let has_named = |master: &usize| self.named_in_reply(*master).contains(number);
+            let support = (0..self.advice.len()).filter(has_named).count();
+            **number != followed.number && self.quorum.is_met_by(support)
+        };
+        let spare = self.named_in_reply(followed.master).iter().filter(is_spare);
+        [followed.number].iter().chain(spare).copied().collect()
     }
 
     fn named_in_reply(&self, master: usize) -> &[u16] {

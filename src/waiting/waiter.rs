@@ -24,7 +24,8 @@ use crate::master::{Action, Command};
 use crate::round;
 use crate::round::replies::Replies;
 use crate::settings::timing::{
-    ARRIVAL_TOLERANCE, JOIN_TIMEOUT, LONGEST_UNANNOUNCED_POLL, POLL_INTERVAL, WAKE_REACTION,
+    ARRIVAL_TOLERANCE, JOIN_TIMEOUT, LONGEST_UNANNOUNCED_POLL, POLL_INTERVAL, REACTION_TIME,
+    WAKE_REACTION,
 };
 
 /// The approximate limit on a process's polls per second, each of which costs a master eight commands.
@@ -47,6 +48,8 @@ pub(super) struct Waiter<'a> {
     arrival: Option<(Instant, u64)>,
     /// How often a quorum has called the request since the masters last told it to wait.
     futile_calls: u32,
+    /// How long a quorum took to answer the last join, rounded up.
+    round_trip: Duration,
     /// The last attempt found no quorum, so there is no holder to wait for.
     lacks_quorum: bool,
     /// The request has backed off or paused since its key was last checked for an application's data.
@@ -74,6 +77,7 @@ impl<'a> Waiter<'a> {
             progress,
             arrival: None,
             futile_calls: 0,
+            round_trip: Duration::ZERO,
             lacks_quorum: false,
             doubts_key: false,
             is_poller: false,
@@ -134,6 +138,7 @@ impl<'a> Waiter<'a> {
             let is_queued = await_quorum(&mut replies, JOIN_TIMEOUT, |_| true);
             let is_queued = Box::pin(is_queued).await;
             drop(slot);
+            self.round_trip = replies.elapsed() + Duration::from_millis(1);
             if !is_queued {
                 if self.progress.limits.is_fair {
                     fair::warn_if_unordered(masters);
@@ -173,6 +178,8 @@ impl<'a> Waiter<'a> {
             Access::OneOf(permits) => (permits, tasks.clamp(1, FreeKeys::CAPACITY) as u8),
             Access::Exclusive | Access::Shared => (0, 0),
         };
+        // A rival's call and its attempt take a round trip, which may be longer than this process's.
+        let patience = (2 * self.round_trip).min(REACTION_TIME) * u32::from(permits > 0);
         let is_reader = self.access == Access::Shared;
         let join = Join {
             client_name: masters.name,
@@ -180,6 +187,7 @@ impl<'a> Waiter<'a> {
             ttl: self.target.terms.ttl(),
             permits,
             wanted,
+            patience_millis: patience.as_millis() as u16,
         };
         let command = Command::new(Action::Join(join), key.clone(), Token::none(false));
         Replies::send(masters, &command)

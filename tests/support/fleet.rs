@@ -136,8 +136,7 @@ impl Fleet {
         processes
     }
 
-    /// Waits until so many processes wait in the queue of a lock. A new one may queue on one master
-    /// before it is connected to the first, and then has two entries.
+    /// Waits until so many processes wait in the queue of a lock, on any of the masters.
     pub async fn wait_until_queued(&self, resource: &str, processes: usize) {
         let limit = wait::LIMIT;
         let mut members = redis::cmd("ZRANGE");

@@ -7,6 +7,8 @@ mod clients;
 mod counter;
 mod queue;
 mod server;
+#[cfg(test)]
+mod tests;
 mod view;
 mod waiters;
 

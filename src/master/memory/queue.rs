@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::format::token::ClientName;
+use crate::master::queue::Join;
 use crate::settings::timing::{POLL_INTERVAL, REACTION_TIME};
 
 const MOST_READERS: usize = 64;
@@ -86,57 +87,67 @@ impl Queue {
     pub(super) fn call_due(
         &mut self,
         mut room: Room,
-        caller: Option<ClientName>,
+        caller: Option<Join>,
         now: Instant,
         tell: Tell<'_>,
     ) -> Due {
-        let calls = self.entries.iter().filter_map(|entry| entry.call);
-        let promised = Vec::from_iter(calls.map(|call| call.number));
-        room.free.sort_by_key(|number| promised.contains(number));
+        let patience = Duration::from_millis(caller.map_or(0, |its| its.patience_millis).into());
+        let calls = Vec::from_iter(self.entries.iter().filter_map(|entry| entry.call));
+        let calls_for = |number: u16| calls.iter().filter(move |call| call.number == number);
+        room.free
+            .sort_by_key(|number| calls_for(*number).next().is_some());
+        let is_open = |number: &&u16| calls_for(**number).all(|call| now - call.time >= patience);
+        let is_caller_reader = caller.is_some_and(|its| its.score % 2 == 1);
         let mut due = Due {
             other: None,
             wait: REACTION_TIME,
             own: Vec::new(),
         };
-        let (mut is_full, mut has_reminded, mut has_met_caller) = (false, false, false);
-        self.entries.retain_mut(|entry| {
-            let is_caller = Some(entry.process) == caller;
-            has_met_caller |= is_caller;
+        let process = caller.map(|its| its.client_name);
+        let (mut index, mut has_reminded) = (0, false);
+        while let Some(entry) = self.entries.get_mut(index) {
             let is_reader = room.readers.is_some() && entry.score % 2 == 1;
-            let can_share = is_reader && (1..MOST_READERS).contains(&room.readers.unwrap_or(0));
+            let readers = room.readers.unwrap_or(0);
+            let can_share = is_reader && (1..MOST_READERS).contains(&readers);
             let earlier = entry.call.map(|call| call.number);
             let own = earlier.filter(|number| room.free.contains(number));
-            let number = own.or(room.free.first().copied());
-            let number = number.or(can_share.then_some(0)).filter(|_| !is_full);
-            let Some(number) = number else {
-                is_full = true;
-                let is_ahead = caller.is_some() && !has_met_caller;
-                let needs_reminder = !entry.call.is_some_and(|call| call.is_reminder);
-                return !(has_reminded && is_ahead && needs_reminder) || entry.remind(0, now, tell);
-            };
-            if earlier.is_some_and(|number| !room.keys.contains(&number)) {
-                return true;
-            }
-            if is_caller {
+            let number = own.or(room.free.iter().find(is_open).copied());
+            let number = number.or(can_share.then_some(0));
+            let blocks_caller = !is_reader && is_caller_reader && readers > 0 && due.own.is_empty();
+            if number.is_none() && !blocks_caller {
+                if room.readers.is_none() && !room.free.is_empty() {
+                    (due.other, due.wait) = (Some(entry.process), due.wait.min(patience));
+                }
+                break;
+            } else if earlier.is_some_and(|number| !room.keys.contains(&number)) {
+                index += 1;
+                continue;
+            } else if let Some(number) = number.filter(|_| Some(entry.process) == process) {
                 entry.record(now, number, false);
                 due.own.push(number);
             } else {
-                let left = entry.time_to_react(now);
-                has_reminded |= left.is_zero() && entry.call.is_some_and(|call| !call.is_reminder);
+                has_reminded |= entry.is_owed_reminder(now);
                 if !entry.call(number, room.is_released, now, tell) {
-                    return false;
+                    self.entries.remove(index);
+                    continue;
                 }
                 due.wait = due.wait.min(entry.time_to_react(now));
                 due.other.get_or_insert(entry.process);
             }
+            index += 1;
+            let Some(number) = number else { break };
             room.free.retain(|other| *other != number);
-            room.readers = room
-                .readers
-                .map(|count| if is_reader { count + 1 } else { 0 });
-            true
-        });
+            room.readers = room.readers.map(|_| (readers + 1) * usize::from(is_reader));
+        }
         if !due.own.is_empty() {
-            due.own.append(&mut room.free);
+            due.own.extend(room.free.iter().filter(is_open));
+        } else if has_reminded && let Some(process) = process {
+            let end = self.processes().position(|other| other == process);
+            let is_gone = |entry: &mut Entry| {
+                !entry.call.is_some_and(|call| call.is_reminder) && !entry.remind(0, now, tell)
+            };
+            let ahead = index..end.unwrap_or(index).max(index);
+            self.entries.extract_if(ahead, is_gone).for_each(drop);
         }
         due
     }
@@ -146,6 +157,10 @@ impl Entry {
     fn time_to_react(&self, now: Instant) -> Duration {
         let since = self.call.map_or(now, |call| call.time);
         REACTION_TIME.saturating_sub(now - since)
+    }
+
+    fn is_owed_reminder(&self, now: Instant) -> bool {
+        self.time_to_react(now).is_zero() && self.call.is_some_and(|call| !call.is_reminder)
     }
 
     fn record(&mut self, time: Instant, number: u16, is_reminder: bool) {
@@ -161,13 +176,13 @@ impl Entry {
         tell(self.process, b"join", number)
     }
 
-    /// Returns whether the process keeps its place.
-    fn call(&mut self, number: u16, is_released: bool, now: Instant, tell: Tell<'_>) -> bool {
-        let earlier = self.call;
+    /// Returns whether the process keeps its place. Without a key, the call only starts its time to react.
+    fn call(&mut self, key: Option<u16>, is_released: bool, now: Instant, tell: Tell<'_>) -> bool {
+        let (earlier, number) = (self.call, key.unwrap_or(0));
         let is_news = earlier.is_none_or(|call| !call.is_reminder && call.number != number);
         let is_ignored = self.time_to_react(now).is_zero();
         let is_dropped = is_ignored && earlier.is_some_and(|call| call.is_reminder);
-        let must_tell = is_news || is_dropped || is_released;
+        let must_tell = is_news && key.is_some() || is_dropped || is_released;
         if must_tell && !tell(self.process, b"free", number) || is_dropped {
             return false;
         } else if is_ignored {

@@ -43,7 +43,7 @@ impl MemoryServer {
         Answer::Advice(if holders.len() == usize::from(count) {
             self.advise(lock, join, &holders, sleep)
         } else {
-            let due = self.call_due(lock, room, Some(process), now);
+            let due = self.call_due(lock, room, Some(join), now);
             let is_first = self.queue(lock).processes().next() == Some(process);
             let wanted = usize::from(join.wanted.max(1));
             match due.other {
@@ -136,13 +136,7 @@ impl MemoryServer {
         is_another_due
     }
 
-    fn call_due(
-        &mut self,
-        lock: &[u8],
-        room: Room,
-        caller: Option<ClientName>,
-        now: Instant,
-    ) -> Due {
+    fn call_due(&mut self, lock: &[u8], room: Room, caller: Option<Join>, now: Instant) -> Due {
         let is_lock = room.readers.is_some();
         let clients = &mut self.clients;
         let mut tell =

@@ -1,19 +1,35 @@
 use super::*;
+use crate::master::queue::FreeKeys;
 
 const POLL_DELAY: Duration = Duration::from_millis(30);
 
 /// One word for each master: `-` has not answered, `due` may name permits, and the others wait for so
-/// many milliseconds. A word that ends in `!` and a number has also called by a message.
+/// many milliseconds. After `!` come the key of a call and its age.
 fn heard(words: &str) -> Heard {
-    let mut messages = SmallVec::new();
+    let mut calls = SmallVec::new();
     let advice = |(master, word): (usize, &str)| {
         let (word, call) = word.split_once('!').unwrap_or((word, ""));
-        messages.extend(call.parse().ok().map(|number| (master, number)));
+        let call = call
+            .split(',')
+            .filter_map(|number| number.parse::<u16>().ok());
+        let mut record = |number| {
+            let age = Duration::from_millis(call.clone().nth(1).unwrap_or(0).into());
+            calls.push(Call {
+                master,
+                number,
+                age,
+            });
+        };
+        call.clone().take(1).for_each(&mut record);
         let (kind, numbers) = word.split_once(':').unwrap_or((word, "0"));
         let mut numbers = numbers.split(',').map(|number| number.parse().unwrap());
         let position = match kind {
             "-" => return None,
-            "due" => return Some(Advice::Due(numbers.collect())),
+            "due" => {
+                let free = FreeKeys::from_iter(numbers);
+                record(free.first());
+                return Some(Advice::Due(free));
+            }
             "first" => Position::First,
             "behind" => Position::Behind,
             "foreign" => Position::Unannounced,
@@ -26,7 +42,7 @@ fn heard(words: &str) -> Heard {
     Heard {
         quorum: Quorum::majority(advice.len()).unwrap(),
         advice,
-        messages,
+        calls,
         doubtful: MasterSet::EMPTY,
         is_fair: false,
         elapsed: Duration::ZERO,
@@ -68,12 +84,12 @@ fn p3_a_waiter_acts_on_what_a_quorum_says() {
 }
 
 #[test]
-fn a_waiter_tries_the_permit_that_most_masters_have_named() {
+fn all_waiters_follow_the_same_master_to_their_permits() {
     for (words, expected) in [
-        ("due:1,2 due:0,1 -", &[1][..]),
-        ("due:4,5,6 due:4,6,7 -", &[4, 6]),
-        ("first:9!3 first:9!5 first:9!3", &[3]),
+        ("due:4,5,6 due:4,6,7 -", &[4, 6][..]),
         ("first:9!3 first:9!5 -", &[5]),
+        ("first:9!3 first:9 first:9!5,10", &[5]),
+        ("first:9!3 first:9 first:9!5,11", &[3]),
     ] {
         assert_eq!(heard(words).permits(), expected, "{words}");
     }

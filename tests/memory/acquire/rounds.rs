@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use redquorum::{LockError, MemoryMaster, Vote};
+use redquorum::{LockError, MemoryMaster, Retry, Vote};
 use tokio::time::{Instant, sleep};
 
 use crate::helpers::*;
@@ -39,6 +39,8 @@ pub(crate) async fn tokens_and_attempts(
     wait: Duration,
 ) -> (usize, u32) {
     let request = redlock(masters).lock(KEY).wait(wait);
+    // Without a limit on its attempts, the request would wait in the queue.
+    let request = request.retry(Retry::default().attempts(1_000).cap(ms(250)));
     let request = tokio::spawn(request.into_future());
     let mut tokens = HashSet::new();
     while !request.is_finished() {

@@ -1,9 +1,5 @@
 //! An ACL that forbids a lock's queue, or some of a waiter's commands.
 
-use std::time::Instant;
-
-use futures::future::join_all;
-
 use super::{denied, documented, redlock, set_user};
 use crate::support;
 use crate::support::client::{connect, patient};
@@ -30,35 +26,6 @@ async fn who_may_neither_queue_nor_load_scripts_releases_locks() {
         let keys = server.keys().await;
         assert!(!keys.contains(&b"lock:a".to_vec()), "{keys:?}");
     }
-}
-
-/// Each process has the lock's queue on one master, and probes that master while it waits.
-#[tokio::test]
-async fn a_waiter_keeps_its_queue_although_the_acl_denies_its_probe() {
-    let fleet = Fleet::start(3).await;
-    for server in fleet.iter() {
-        let mut rules = documented(0);
-        rules.retain(|word| !word.starts_with('~'));
-        rules.extend(["~lock:orders:*", "~{lock:orders:*"]);
-        set_user(server, &rules).await;
-    }
-    let urls = fleet
-        .iter()
-        .map(|server| format!("redis://redquorum:password@{}", server.addr()));
-    let builder = patient(support::builder().masters(urls).key_prefix("lock:"));
-    let (holder, waiter) = (connect(builder.clone()).await, connect(builder).await);
-    let held = holder.lock("orders:7").auto_extend().await.unwrap();
-    let joins = async || {
-        let each = join_all(fleet.iter().map(|server| server.commandstats("zadd"))).await;
-        each.iter().sum::<u64>()
-    };
-    let began = Instant::now();
-    let waiting = tokio::spawn(waiter.lock("orders:7").wait(LIMIT).into_future());
-    eventually("it has polled", async || joins().await >= 4).await;
-    // It joins again once a second, and at once if its master seems to hang.
-    assert!(began.elapsed() > SECOND, "{:?}", began.elapsed());
-    held.release().await.unwrap();
-    drop(waiting.await.unwrap().unwrap());
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ async fn s21_waiters_do_not_spin() {
     // An election never gives up.
     let kinds = kinds().filter(|kind| *kind != Kind::Election);
     let cases = kinds.flat_map(|kind| [(kind, Key::Lock), (kind, Key::Queue)]);
-    let cases = cases.chain([(Kind::OneOf, Key::Reservations)]);
+    let cases = cases.chain([(Kind::OneOf, Key::Calls)]);
     stream::iter(cases)
         .for_each_concurrent(3, |(kind, key)| assert_no_spinning(kind, key))
         .await;

@@ -14,7 +14,7 @@ mod extension;
 mod fencing;
 mod listing;
 mod minimum_hold;
-mod permits;
+mod queue;
 mod release;
 mod reloading;
 mod shared;

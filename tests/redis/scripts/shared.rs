@@ -6,7 +6,7 @@ use redis::Value;
 
 pub(super) const TAKE: &str = script!("shared/clock", "shared/take", "shared/share");
 const EXTEND: &str = script!("shared/clock", "shared/extend", "shared/share");
-const RELEASE: &str = script!("wake", "shared/release");
+const RELEASE: &str = script!("queue/rule", "shared/release");
 
 pub(super) const A: &str = "00000000000a0000000000008000800000000000000a";
 pub(super) const B: &str = "host:00000000000a0000000000008000800000000000000b";
@@ -94,11 +94,11 @@ async fn only_a_live_read_lock_is_extended() {
 async fn the_last_reader_deletes_the_key_and_wakes_the_queue() {
     let server = Server::start().await;
     let mut c = server.connection().await;
-    let release = |token| ["EVAL", RELEASE, "2", "lock", "queue", token, OWN];
+    let release = |token| ["EVAL", RELEASE, "3", "lock", "queue", "calls", token, OWN];
     for (token, millis) in [(A, "600000"), (B, "200000"), (C, "100000")] {
         run(&mut c, &["EVAL", TAKE, "1", "lock", token, millis]).await;
     }
-    run(&mut c, &["ZADD", "queue", "1", OWN, "2", GONE]).await;
+    run(&mut c, &["ZADD", "queue", "2", OWN, "4", GONE]).await;
     let other = run(&mut c, &release("x")).await;
     let first = run(&mut c, &release(A)).await;
     let for_the_others = lives_for(&mut c, "lock", 200_000).await;

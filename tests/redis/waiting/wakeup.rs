@@ -1,5 +1,6 @@
 //! What wakes a waiter.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redquorum::{Redlock, Retry};
@@ -9,10 +10,9 @@ use super::{acquire, call, ms, rival, spawn, until_queued};
 use crate::runtimes::blocked::block_worker;
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind::{self, Plain};
-use crate::support::proxy::Proxy;
 use crate::support::runtime::multi_thread;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually};
-use crate::support::{builder, client, inspect};
+use crate::support::wait::{LONG_TTL, eventually};
+use crate::support::{builder, client};
 
 /// Outside of a queue, this client tries again only if it is woken.
 async fn without_backoff(urls: Vec<String>) -> Redlock {
@@ -29,13 +29,11 @@ async fn a_release_wakes_the_waiter() {
         // With two permits, `SomeOf` needs both.
         let size = if kind == Kind::SomeOf { 2 } else { 1 };
         let held = acquire(rival(kind, &here).size(size)).await;
+        let removed = helpers::POLLS_REMOVED.load(Ordering::Relaxed);
         let waiter = spawn(call(kind, &there).size(size));
         until_queued(&fleet, kind, 1).await;
-        // A queue lives for ten poll intervals.
-        let queue = kind.queue(&format!("{kind:?}"));
-        let queue = redquorum::core::helper_key(queue.as_bytes(), "queue");
-        let life: u64 = inspect::ask(&fleet[0].url(), redis::cmd("TTL").arg(queue)).await;
-        assert!(life > 10 * LIMIT.as_secs(), "the relay missed the join");
+        let has_no_poll = async || helpers::POLLS_REMOVED.load(Ordering::Relaxed) > removed;
+        eventually("the relay has changed the reply", has_no_poll).await;
         drop(held);
         assert!(waiter.await.is_ok(), "{kind:?}");
     }
@@ -46,33 +44,22 @@ async fn a_waiter_is_woken_by_expiry() {
     let fleet = Fleet::start(1).await;
     let here = fleet.client().await;
     let there = without_polls(&fleet).await;
-    // The key has the token of a live process, so the master does not track it for the waiter.
+    // The key has the token of a live process, so the waiter expects a call.
     let other = here.lock("other").await.unwrap();
-    let expiring = format!("SET Plain {} PX 1500", other.token());
+    let expiring = format!("SET Plain {} PX 900", other.token());
     fleet[0].run(&expiring).await;
     acquire(call(Plain, &there)).await;
 }
 
-/// Behind another library's lock, a waiter polls whatever the master says. A poll always reads the
-/// key's TTL before its attempt, and a woken waiter does not, unless a poll was due just then.
+/// Behind another library's lock, a waiter polls whatever the poll interval is.
 #[tokio::test]
-async fn a_waiter_is_woken_by_deletion() {
+async fn a_waiter_gets_a_lock_that_is_deleted() {
     let fleet = Fleet::start(1).await;
-    let master = &fleet[0];
-    let redlock = fleet.client().await;
-    eventually("it is served without a poll", async || {
-        master.run("SET a theirs EX 3600").await;
-        let waiter = spawn(Plain.call(&redlock, "a"));
-        let is_tracked = async || master.tracked_keys().await > 0;
-        eventually("the key is tracked", is_tracked).await;
-        let reads = master.commandstats("pttl").await;
-        master.run("DEL a").await;
-        let held = waiter.await.unwrap();
-        let has_polled = master.commandstats("pttl").await > reads;
-        held.release().await.unwrap();
-        !has_polled
-    })
-    .await;
+    fleet[0].run("SET Plain theirs EX 3600").await;
+    let waiter = spawn(call(Plain, &without_polls(&fleet).await));
+    until_queued(&fleet, Plain, 1).await;
+    fleet[0].run("DEL Plain").await;
+    waiter.await.unwrap();
 }
 
 #[tokio::test]
@@ -104,8 +91,8 @@ async fn a_retried_release_ends_the_turn_of_a_holder_that_has_no_key() {
     let waiter = spawn(call(Plain, &there));
     until_queued(&fleet, Plain, 1).await;
     let holder = &held.guards()[0].token()[..12];
-    let mark_as_woken = format!("ZADD {{Plain}}:queue -1800000000000000 redquorum:{holder}");
-    fleet[0].run(&mark_as_woken).await;
+    let put_first = format!("ZADD {{Plain}}:queue 2 redquorum:{holder}");
+    fleet[0].run(&put_first).await;
     fleet[0].run("DEL Plain").await;
     drop(held);
     waiter.await.unwrap();
@@ -141,25 +128,20 @@ async fn masters_that_wake_nobody_are_asked_from_time_to_time() {
     waiter.await.unwrap();
 }
 
-/// The first master that can wake this process has its queue.
 #[tokio::test]
-async fn one_master_that_wakes_is_enough() {
+async fn a_quorum_of_masters_that_wake_is_enough() {
     let fleet = fleet_with_a_mute_user().await;
-    let proxies = fleet.proxies().await;
     let relays = helpers::urls(&fleet, Duration::ZERO).await;
-    for (waking, proxy) in proxies.iter().enumerate() {
-        let here = client::connect(builder().masters(proxies.iter().map(Proxy::url))).await;
-        let mut urls = Vec::from_iter(relays.iter().map(|url| mute(url)));
-        urls[waking].clone_from(&relays[waking]);
+    for muted in 0..3 {
+        let mut urls = relays.clone();
+        urls[muted] = mute(&relays[muted]);
         let there = without_backoff(urls).await;
-        let held = fleet.hold(here.lock("Plain").ttl(LONG_TTL)).await;
+        let held = fleet
+            .hold(fleet.client().await.lock("Plain").ttl(LONG_TTL))
+            .await;
         let waiter = spawn(call(Plain, &there));
         until_queued(&fleet, Plain, 1).await;
-
-        // If the wake-up overtook the release to the other masters, the waiter would back off.
-        proxy.hold_requests();
         held.release().await.unwrap();
-        proxy.release_held();
         drop(waiter.await.unwrap());
         fleet.assert_no_keys().await;
     }

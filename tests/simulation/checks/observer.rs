@@ -135,7 +135,9 @@ impl World {
                 self.observe_take(master, client, packet, key, token, reply);
                 return Kind::Take;
             }
-            [b"EVAL", .., calls, process, _, _] if is_helper_key(calls) && is_process(process) => {
+            [b"EVAL", .., calls, process, _, _, _]
+                if is_helper_key(calls) && is_process(process) =>
+            {
                 self.saw("a process queued");
             }
             [b"EVAL", _, b"2", key, _, token, _, _] => {

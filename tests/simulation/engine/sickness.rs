@@ -1,5 +1,5 @@
 //! Makes a minority of the masters sick for good, while clients keep contending for one lock. A
-//! *sick* master answers, but late or with errors, or it has a key that nobody will release.
+//! *sick* master answers late, never or with errors, or it has a key that nobody will release.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -32,6 +32,8 @@ pub(crate) enum Sickness {
     Slow(Duration),
     /// The same, but only those of the second client.
     SlowForOne(Duration),
+    /// The master answers nothing.
+    Hung,
     /// The master stalls for this long, four times a second or less often.
     Hiccups(Duration),
     OutOfMemory,
@@ -58,20 +60,8 @@ impl Sickness {
             (Self::WrongType, 1),
             (Self::Leftover, 2),
             (Self::CutOffHolder, 1),
+            (Self::Hung, 1),
         ])
-    }
-
-    /// The most that this adds to a round trip.
-    pub(crate) fn delay(self) -> Duration {
-        match self {
-            Self::Slow(delay) | Self::SlowForOne(delay) | Self::Hiccups(delay) => delay,
-            _ => Duration::ZERO,
-        }
-    }
-
-    /// Whether the master can't keep a queue.
-    pub(crate) fn refuses_joins(self) -> bool {
-        matches!(self, Self::OutOfMemory | Self::NoReplicas | Self::WrongType)
     }
 
     fn begin(self, world: &World, plan: &Plan, master: &Master) {
@@ -82,6 +72,7 @@ impl Sickness {
         match self {
             Self::Slow(delay) => (0..plan.clients).for_each(|client| slow_down(client, delay)),
             Self::SlowForOne(delay) => slow_down(1, delay),
+            Self::Hung => world.set_health(master.index, Health::Stalled),
             Self::OutOfMemory => master.server().is_out_of_memory = true,
             Self::NoReplicas => master.server().options.needs_replica = true,
             Self::CutOffHolder => master.subscribe_for_good(ITS_CHANNEL),
@@ -167,11 +158,10 @@ pub(crate) fn run(world: &Rc<World>, plan: &Plan) -> Result<Rc<Turns>, String> {
     for sickness in &plan.sicknesses {
         run_for(&mut scheduler, &sick, INTERVAL)?;
         let is_healthy = |master: &&Master| sick.iter().all(|(its, _)| its.index != master.index);
-        let healthy = world.masters.iter().filter(is_healthy);
-        let master = healthy.max_by_key(|master| master.has_queue()).unwrap();
+        let healthy = Vec::from_iter(world.masters.iter().filter(is_healthy));
+        let master = healthy[(world.setting.seed / 4) as usize % healthy.len()];
         world.tell(format_args!("--- m{}: {sickness:?}", master.index));
         sickness.begin(world, plan, master);
-        turns.record_sickness(*sickness);
         sick.push((master, *sickness));
         if sick.len() == 1 {
             (early..plan.clients).for_each(|client| start(&mut scheduler, client));

@@ -39,8 +39,11 @@ fn p3_s17_tasks_that_give_up_delay_nobody_and_leave_nothing() {
         }
         let last = queue(Plain.call(&redlock, "a")).await;
         drop(requests);
-        let held = served_within(3 * ROUND_TRIP, last).await;
+        drop(served_within(3 * ROUND_TRIP, last).await);
 
+        // This holder is in no queue.
+        sleep(ROUND_TRIP).await;
+        let held = connect(world).await.lock("a").try_once().await.unwrap();
         let there = connect(world).await;
         for patience in (0..20).map(ms) {
             timeout(patience, there.lock("a")).await.unwrap_err();

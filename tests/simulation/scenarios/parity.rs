@@ -220,7 +220,9 @@ fn queued() -> impl Strategy<Value = Vec<String>> {
     prop_oneof![
         (key(), process(), 0..4_u8).prop_map(move |(key, process, score)| {
             let (queue, calls, score) = (queue(key), calls(key), score.to_string());
-            words(&["EVAL", JOIN, "3", key, &queue, &calls, process, &score, "0"])
+            words(&[
+                "EVAL", JOIN, "3", key, &queue, &calls, process, &score, "0", "0",
+            ])
         }),
         (held(), process()).prop_map(move |([key, value, ttl], process)| {
             words(&[

@@ -1,35 +1,9 @@
-//! The waiters for a semaphore share one queue, and do not flood a master that has no quorum (P3).
+//! The waiters for a semaphore do not flood a master that has no quorum (P3).
 
-use std::collections::BTreeSet;
-
-use redquorum::{Redlock, Retry, Wait};
-use tokio::time::sleep;
+use redquorum::Retry;
 
 use crate::engine::clock::ms;
-use crate::engine::harness::{LATENCY, Simulation, healthy, simulate};
-
-/// Jitter lets a join be answered late, and an offer overtake the release to the other masters.
-#[test]
-fn a_semaphore_keeps_one_queue_under_jitter() {
-    let task = async |redlock: Redlock, _| loop {
-        let _permit = redlock
-            .lock("0")
-            .one_of(4)
-            .wait(Wait::Forever)
-            .await
-            .unwrap();
-        sleep(ms(50)).await;
-    };
-    for seed in 0..8 {
-        let mut queues = BTreeSet::new();
-        simulate(healthy(seed, 7 * LATENCY), 12, ms(2_000), task, |world| {
-            let with_queue = world.masters.iter().filter(|master| master.has_queue());
-            queues.extend(with_queue.map(|master| master.index));
-            true
-        });
-        assert_eq!(queues.len(), 1, "seed {seed}");
-    }
-}
+use crate::engine::harness::Simulation;
 
 /// The only master that is left says that a permit is free, and each read finds no quorum.
 #[test]

@@ -113,7 +113,7 @@ fn p3_a_primary_that_refuses_all_writes_gets_each_release_in_one_form() {
     sim.run_until(100);
     sim.world.masters[0].set_replicas(0);
     sim.run_until(1_000);
-    assert!(sim.lines(&["2 r0 {r0}:queue", "NOREPLICAS"]).len() >= 2);
+    assert!(sim.lines(&["3 r0 {r0}:queue", "NOREPLICAS"]).len() >= 2);
     // The holder knows of no waiter, so only its first release is a plain one.
     assert_eq!(sim.lines(&["1 r0", "NOREPLICAS"]).len(), 1);
 }
@@ -146,22 +146,24 @@ fn p3_missed_releases_count_for_an_outage_that_covers_no_whole_second() {
     assert_eq!(sim.world.masters[0].keys(), [""; 0]);
 }
 
+/// A server answers its connections in any order. The ping on the library's connection decides about
+/// the retry, so if its reply comes first, the release is sent once more.
 #[test]
-fn p5_a_release_that_is_answered_late_is_not_sent_again() {
-    let mut sim = with_two_sets(1);
-    sim.start(0, async |redlock| {
-        let _guard = redlock.lock("late").await.unwrap();
-        sleep(ms(100)).await;
-    });
-    // A server answers its connections in any order. Here the reply comes before that to the ping
-    // on the library's connection, which decides about the retry.
-    sim.run_until(10);
-    let library = connections(&sim.world)[0];
-    sim.world.network().spoil(library, Flaw::delayed(ms(2)));
-    stall(&mut sim, 50, 450);
-    sim.run_until(2_000);
-    assert_eq!(sim.lines(&["EVAL", " late "]).len(), 1);
-    assert_eq!(sim.world.masters[0].keys(), [""; 0]);
+fn p5_a_release_that_is_answered_late_is_sent_again_only_if_its_reply_comes_last() {
+    for (late_connection, releases) in [(0, 1), (1, 2)] {
+        let mut sim = with_two_sets(1);
+        sim.start(0, async |redlock| {
+            let _guard = redlock.lock("late").await.unwrap();
+            sleep(ms(100)).await;
+        });
+        sim.run_until(10);
+        let late = connections(&sim.world)[late_connection];
+        sim.world.network().spoil(late, Flaw::delayed(ms(10)));
+        stall(&mut sim, 50, 450);
+        sim.run_until(2_000);
+        assert_eq!(sim.lines(&["EVAL", " late "]).len(), releases);
+        assert_eq!(sim.world.masters[0].keys(), [""; 0]);
+    }
 }
 
 #[test]

@@ -13,31 +13,21 @@ use crate::engine::harness::Simulation;
 use crate::engine::master::{Kept, Master};
 use crate::engine::network::{Flaw, Health, Set};
 use crate::engine::server::Next;
-use crate::engine::world::World;
 use crate::scenarios::failover::held_locks::{STALE, assert_kept, disconnect, promotion};
 use crate::scenarios::waiting::{
-    ROUND_TRIP, SETTLE, connect, five_masters, hold, longest, play, queue, queue_plain,
+    ROUND_TRIP, SETTLE, connect, five_masters, hold, longest, play, queue, run_everywhere,
     served_within, ten_turns,
 };
 
 /// The entry of a process that has died in the queue.
 const DEAD_WRITER: &str = "ZADD {a}:queue 1 redquorum:00000000000a";
 
-/// Where writers queue for the lock, which must be held.
-async fn first_master(world: &World) -> &Master {
-    let writer = queue_plain(world).await;
-    let first = world.masters.iter().find(|master| master.has_queue());
-    writer.abort();
-    sleep(SETTLE).await;
-    first.unwrap()
-}
-
 #[test]
 fn p3_a_dead_writer_delays_readers_by_one_poll() {
     for is_still_shared in [false, true] {
         play(3, async move |world| {
             let share = hold(Shared.call(&connect(world).await, "a")).await;
-            first_master(world).await.run(DEAD_WRITER);
+            run_everywhere(world, DEAD_WRITER);
             let _share = is_still_shared.then_some(share);
             let reader = connect(world).await;
             let mut shares = Vec::new();
@@ -50,35 +40,35 @@ fn p3_a_dead_writer_delays_readers_by_one_poll() {
     }
 }
 
-/// Otherwise those who wait on two masters would give way to one another.
+/// An entry that has stayed on a minority must not keep readers out.
 #[test]
-fn a_reader_gives_way_to_the_queue_of_one_master_only() {
+fn a_reader_gives_way_only_if_too_many_masters_have_a_waiter() {
     play(5, async |world| {
         let redlock = connect(world).await;
-        let mut refused = 0;
+        let mut refusals = Vec::new();
         for master in &world.masters {
+            master.subscribe_for_good("redquorum:00000000000a");
             master.run(DEAD_WRITER);
-            refused += usize::from(redlock.lock("a").shared().try_once().await.is_err());
+            refusals.push(redlock.lock("a").shared().try_once().await.is_err());
             sleep(SETTLE).await;
-            master.run("DEL {a}:queue");
         }
-        assert_eq!(refused, 1);
+        assert_eq!(refusals[..3], [false, false, true]);
     });
 }
 
-/// Readers ask only the first master whether others wait.
 #[test]
-fn p3_a_writer_that_came_while_the_first_master_was_away_moves_to_its_queue() {
+fn p3_a_writer_that_came_while_a_master_was_away_joins_its_queue() {
     play(5, async |world| {
         let reader = connect(world).await;
         let share = hold(Shared.call(&reader, "a")).await;
         let write = Plain.call(&connect(world).await, "a");
-        let first = first_master(world).await;
+        let first = &world.masters[0];
         first.kill(world, false);
         let writer = queue(write).await;
         first.go_on(world, Next::Restarted, Kept::All);
         assert!(!first.has_queue());
         sleep(ms(1_000)).await;
+        assert!(first.has_queue());
         let refused = reader.lock("a").shared().try_once().await.unwrap_err();
         assert!(refused.is_busy(), "{refused}");
         drop(share);
@@ -103,12 +93,11 @@ fn p3_a_writer_waits_only_for_the_readers_that_came_first() {
     }
 }
 
-/// Readers ask only the preferred master who waits, so the writer must queue on all the others.
 #[test]
-fn p3_a_writer_that_is_cut_off_from_the_preferred_master_is_not_starved_by_readers() {
+fn p3_a_writer_that_is_cut_off_from_a_master_is_not_starved_by_readers() {
     let mut sim = Simulation::of(3);
-    const PREFERRED: usize = 2;
-    sim.world.network().set_path(1, PREFERRED, Flaw::DEAF);
+    const AWAY: usize = 2;
+    sim.world.network().set_path(1, AWAY, Flaw::DEAF);
     sim.start(0, async |redlock| {
         let read = async |start| {
             sleep(ms(start)).await;
@@ -127,12 +116,11 @@ fn p3_a_writer_that_is_cut_off_from_the_preferred_master_is_not_starved_by_reade
     assert_eq!(written.try_recv(), Ok(true));
 }
 
-/// New waiters and readers look there. Behind a short TTL, no sleep of the waiter lasts for a whole
-/// poll interval.
+/// Behind a short TTL, no sleep of the waiter lasts for a whole poll interval.
 #[test]
-fn p3_a_waiter_returns_to_the_preferred_master_behind_a_short_ttl() {
+fn p3_a_waiter_returns_to_a_master_behind_a_short_ttl() {
     let mut sim = Simulation::of(3);
-    const PREFERRED: usize = 2;
+    const AWAY: usize = 2;
     let _held = sim.start(0, async |redlock| {
         redlock.lock("r0").ttl(ms(300)).auto_extend().await
     });
@@ -141,13 +129,13 @@ fn p3_a_waiter_returns_to_the_preferred_master_behind_a_short_ttl() {
         redlock.lock("r0").await
     });
     sim.run_until(0);
-    sim.world.network().set_path(1, PREFERRED, Flaw::DEAF);
+    sim.world.network().set_path(1, AWAY, Flaw::DEAF);
     sim.run_until(1_000);
     let queues = Vec::from_iter(sim.world.masters.iter().map(Master::has_queue));
-    assert!(queues.contains(&true) && !queues[PREFERRED], "{queues:?}");
-    sim.world.network().set_path(1, PREFERRED, Flaw::default());
+    assert!(queues.contains(&true) && !queues[AWAY], "{queues:?}");
+    sim.world.network().set_path(1, AWAY, Flaw::default());
     sim.run_until(6_000);
-    assert!(sim.world.masters[PREFERRED].has_queue());
+    assert!(sim.world.masters[AWAY].has_queue());
 }
 
 /// The new primary refuses writes until it has a replica.

@@ -2,13 +2,16 @@
 //! plan that a seed draws for them. `engine/sickness.rs` runs the plan.
 
 use std::future::pending;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use redquorum::{HoldError, LockError, Outcome, Redlock, Wait};
 use redquorum_test_support::rng::Rng;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::client;
 use super::lock_spec::permit_key;
@@ -38,6 +41,8 @@ pub(crate) enum Load {
     SomeOf,
     LockAll,
     Once,
+    /// Not among [`Load::ALL`], because its requests take no turns.
+    FailIfBusy,
 }
 
 #[derive(Clone, Debug)]
@@ -56,10 +61,15 @@ pub(crate) struct Plan {
     pub(crate) spread: Duration,
     /// The longest pause of a task between its release and its next request.
     pub(crate) pause: Duration,
+    /// If this is set, each client makes requests at random, this far apart on average, whether or not
+    /// its earlier ones have ended. `tasks` and `pause` are then unused.
+    pub(crate) arrivals: Option<Duration>,
+    /// With a limited wait, requests may fail because the lock is busy.
+    pub(crate) wait: Wait,
     pub(crate) layout: Layout,
     /// The round trip to a master that is far.
     pub(crate) far: Duration,
-    /// Each hits the master that has the lock's queue at the time.
+    /// Each hits another master.
     pub(crate) sicknesses: Vec<Sickness>,
 }
 
@@ -123,6 +133,8 @@ impl Plan {
             section: ms(50),
             spread: Duration::ZERO,
             pause: Duration::ZERO,
+            arrivals: None,
+            wait: Wait::Forever,
             layout: Layout::AllNear,
             far: Duration::ZERO,
             sicknesses: Vec::new(),
@@ -155,6 +167,8 @@ impl Plan {
             section: ms(*dice.pick(&[10, 50, 50, 150])),
             spread: Duration::ZERO,
             pause: ms(*dice.pick(&[0, 0, 20, 300])),
+            arrivals: None,
+            wait: Wait::Forever,
             layout,
             far: far * u32::from(layout != Layout::AllNear),
             sicknesses: (0..sick).map(|_| Sickness::any(&mut dice)).collect(),
@@ -163,6 +177,17 @@ impl Plan {
             plan.permits = *dice.pick(&[1, 2, 2, 8]);
             plan.tasks *= plan.permits.div_ceil(2) as usize;
             plan.spread = plan.section * u32::from(dice.chance(50));
+        }
+        if dice.chance(25) {
+            (plan.section, plan.spread) = (Duration::ZERO, ms(2));
+        }
+        // Requests come at half the rate at which one holder at a time can be served, or at twice that.
+        if dice.chance(30) {
+            let turn = 2 * plan.section + 3 * plan.far + ms(20);
+            let is_overload = dice.chance(50);
+            let gap = if is_overload { turn / 2 } else { 2 * turn };
+            plan.arrivals = Some(gap * clients as u32);
+            plan.wait = Wait::For(ms(5_000));
         }
         plan
     }
@@ -189,10 +214,11 @@ impl Plan {
         (client, task): (usize, usize),
         section: impl AsyncFnOnce(u32),
     ) -> Result<(), LockError> {
-        let request = redlock.lock(RESOURCE).wait(Wait::Forever);
+        let request = redlock.lock(RESOURCE).wait(self.wait);
         let min_hold = 2 * self.section;
         let guard = match self.load {
             Load::Fenced => request.fenced().await?.into(),
+            Load::FailIfBusy => request.fail_if_busy().await?,
             Load::MinHold => request.min_hold(min_hold).await?,
             Load::Fair => request.fair().await?,
             Load::FairFenced => request.fair().fenced().await?.into(),
@@ -216,7 +242,7 @@ impl Plan {
             }
             Load::LockAll => {
                 let request = redlock.lock_all(self.load.keys());
-                let _locks = request.wait(Wait::Forever).await?;
+                let _locks = request.wait(self.wait).await?;
                 section(WHOLE).await;
                 return Ok(());
             }
@@ -226,7 +252,10 @@ impl Plan {
                     section(WHOLE).await;
                     Ok::<_, HoldError>(())
                 };
-                assert_eq!(job.run(run).await.unwrap(), Outcome::Ran(()));
+                match job.run(run).await {
+                    Err(HoldError::Lock(error)) => return Err(error),
+                    outcome => assert_eq!(outcome.unwrap(), Outcome::Ran(())),
+                }
                 return Ok(());
             }
         };
@@ -255,22 +284,50 @@ pub(crate) async fn run(world: Rc<World>, plan: Plan, client: usize, turns: Rc<T
     }
     world.ready.update(|count| count + 1);
     let mut dice = world.setting.dice_of_process(client);
+    let may_fail = plan.wait != Wait::Forever || plan.load == Load::FailIfBusy;
+    let ask = async |task: usize| {
+        let turn = turns.ask(client);
+        world.waiters.borrow_mut().changed(RESOURCE);
+        let extra = Rng::of(world.setting.seed << 32 | turn as u64).up_to(plan.spread);
+        let section = async |share| {
+            world.waiters.borrow_mut().changed(RESOURCE);
+            turns.enter(&world, turn, share);
+            if !(plan.section + extra).is_zero() {
+                sleep(plan.section + extra).await;
+            }
+            turns.leave(share);
+        };
+        // A request has left the queues when its wait ends, before it has read the key for its error.
+        let mut request = pin!(plan.take_turn(&redlock, (client, task), section));
+        let wait = match plan.wait {
+            Wait::For(wait) => wait,
+            _ => Duration::MAX,
+        };
+        let early = timeout(wait, &mut request).await;
+        turns.stop_waiting(turn);
+        let result = match early {
+            Ok(result) => result,
+            Err(_) => request.await,
+        };
+        if let Some(error) = result.err().filter(|error| !(may_fail && error.is_busy())) {
+            world.breaks(format!("P3: a request of c{client} failed: {error}"));
+        }
+    };
+    if let Some(gap) = plan.arrivals {
+        let mut requests = FuturesUnordered::new();
+        for task in 0.. {
+            let others = async {
+                while requests.next().await.is_some() {}
+                pending::<()>().await
+            };
+            let _ = timeout(dice.up_to(2 * gap), others).await;
+            requests.push(ask(task));
+        }
+    }
     let contend = async |task: usize, mut dice: Rng| {
         sleep(dice.millis(0, 150)).await;
         loop {
-            let turn = turns.ask(client);
-            world.waiters.borrow_mut().changed(RESOURCE);
-            let extra = Rng::of(world.setting.seed << 32 | turn as u64).up_to(plan.spread);
-            let section = async |share| {
-                world.waiters.borrow_mut().changed(RESOURCE);
-                turns.enter(&world, turn, share);
-                sleep(plan.section + extra).await;
-                turns.leave(share);
-            };
-            let result = plan.take_turn(&redlock, (client, task), section).await;
-            if let Err(error) = result {
-                return world.breaks(format!("P3: a request of c{client} failed: {error}"));
-            }
+            ask(task).await;
             let pause = dice.up_to(plan.pause);
             if !pause.is_zero() {
                 sleep(pause).await;
@@ -278,5 +335,4 @@ pub(crate) async fn run(world: Rc<World>, plan: Plan, client: usize, turns: Rc<T
         }
     };
     join_all((0..plan.tasks).map(|task| contend(task, dice.split()))).await;
-    pending().await
 }

@@ -212,7 +212,12 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
                 script.arg(&*permits::permit(key, number));
             }
             script.arg(&command.queue_and_calls(&command.key));
-            script.arg((join.client_name.channel(), join.score, join.wanted))
+            script.arg((
+                join.client_name.channel(),
+                join.score,
+                join.wanted,
+                join.patience_millis,
+            ))
         }
         _ => script.arg((1, key, token)),
     };

@@ -1,6 +1,6 @@
 -- Adds a process to the queue of a lock or a semaphore, and calls those that are due. Uses rule.lua.
 -- KEYS: the lock, or all permits; then the queue and its calls. ARGV[1]: the process; ARGV[2]: its
--- score; ARGV[3]: how many permits it can use, or 0 for a lock.
+-- score; ARGV[3]: how many permits it can use, or 0 for a lock; ARGV[4]: its patience.
 -- Returns one of these (`Advice` in src/master/queue.rs):
 -- {0, number, ...}: the process is due, and these keys are free for it.
 -- {1, milliseconds}: it is first, and should join again after this time unless it is called.
@@ -113,7 +113,8 @@ elseif wanted > 0 and not room.free[1] then
   return advise_on_permits(queued)
 end
 
-local result = call_due(room, members(room.queue), process, wanted)
+local caller = {process = process, is_reader = arrival % 2 == 1, wanted = wanted, patience = tonumber(ARGV[4])}
+local result = call_due(room, members(room.queue), caller)
 if not result then
   return false
 elseif result.own then

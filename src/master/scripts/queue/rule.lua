@@ -73,16 +73,16 @@ local function read_calls(key, now)
 end
 
 -- Returns the set of free keys, and a function that picks one of those that are still in it. A key
--- for which a process was called is picked last, so that two seldom go for the same permit.
-local function free_keys(free, calls)
-  local is_free, is_promised, order, index = {}, {}, {}, 1
+-- for which a process was called is picked last, and only if that call is from before `respected`.
+local function free_keys(free, calls, respected)
+  local is_free, called_at, order, index = {}, {}, {}, 1
   for _, call in pairs(calls) do
-    is_promised[call.number] = true
+    called_at[call.number] = math.max(call.time, called_at[call.number] or 0)
   end
   for pass = 1, 2 do
     for _, number in ipairs(free) do
-      if pass == (is_promised[number] and 2 or 1) then
-        is_free[number] = true
+      is_free[number] = true
+      if pass == 1 and not called_at[number] or pass == 2 and (called_at[number] or 1 / 0) <= respected then
         table.insert(order, number)
       end
     end
@@ -101,12 +101,16 @@ end
 --   free: the numbers of the free keys;
 --   readers: nil for a semaphore, 1 for a read lock, and 0 for a free lock;
 --   is_released: the key has just been released, so an earlier call is repeated.
--- `caller` is the process that is joining, if any. Returns nil if the calls are an application's key,
--- or else a table with:
+-- `caller` is empty for a release. For a join it has these fields:
+--   process, is_reader: who joins;
+--   wanted: how many permits it can use;
+--   patience: for how many milliseconds it leaves a permit to a later process that was called for it.
+--     That one's attempt is probably under way, and would win.
+-- Returns nil if the calls are an application's key, or else a table with:
 --   other: a process besides the caller that is due;
---   wait: the milliseconds until a call can count as ignored;
---   own: if the caller is due, up to `wanted` keys for it.
-local function call_due(room, queued, caller, wanted)
+--   wait: the milliseconds until the caller may be due without a release;
+--   own: if the caller is due, the keys for it.
+local function call_due(room, queued, caller)
   local result, gone = {wait = REACTION_TIME}, {}
   local process, score = queued()
   if not process then
@@ -118,7 +122,7 @@ local function call_due(room, queued, caller, wanted)
   if not calls then
     return nil
   end
-  local is_free, pick = free_keys(room.free, calls)
+  local is_free, pick = free_keys(room.free, calls, now - (caller.patience or 0))
   local readers, has_recorded, has_reminded = room.readers, false, false
 
   local function record(member, since, number)
@@ -132,13 +136,13 @@ local function call_due(room, queued, caller, wanted)
     return tell(member, 'join:', room.keys[number])
   end
 
-  -- Returns whether the process keeps its place.
-  local function call(member, number)
+  -- Returns whether the process keeps its place. A silent call only starts its time to react.
+  local function call(member, number, is_silent)
     local earlier = calls[member]
     local is_news = not earlier or not earlier.is_reminder and earlier.number ~= number
     local left = earlier and earlier.time + REACTION_TIME - now or REACTION_TIME
     local is_dropped = left <= 0 and earlier.is_reminder
-    if (is_news or is_dropped or room.is_released) and not tell(member, 'free:', room.keys[number]) or is_dropped then
+    if (is_news and not is_silent or is_dropped or room.is_released) and not tell(member, 'free:', room.keys[number]) or is_dropped then
       return false
     elseif left <= 0 then
       return remind(member, number)
@@ -153,12 +157,22 @@ local function call_due(room, queued, caller, wanted)
     local earlier, is_reader = calls[process], readers and score % 2 == 1
     local can_share = is_reader and readers > 0 and readers < MOST_READERS
     local number = earlier and is_free[earlier.number] and earlier.number or pick() or can_share and 0
-    if not number then
+    if not number and is_reader == false and caller.is_reader and readers > 0 and not result.own then
+      -- This writer is not due, but keeps the caller from sharing the lock, so it must show that it lives.
+      if call(process, 0, true) then
+        result.other, process = process, queued()
+        break
+      end
+      table.insert(gone, process)
+    elseif not number then
+      if next(is_free) and not readers then
+        result.other, result.wait = process, math.min(result.wait, caller.patience)
+      end
       break
     elseif earlier and not room.keys[earlier.number] then
       -- It was called for a permit that this script was not given.
       number = nil
-    elseif process == caller then
+    elseif process == caller.process then
       result.own = {number}
       record(process, now, number)
     elseif call(process, number) then
@@ -175,7 +189,7 @@ local function call_due(room, queued, caller, wanted)
   end
 
   -- More unresponsive processes may follow. All that are ahead of the caller get their time at once.
-  while has_reminded and caller and not result.own and process and process ~= caller do
+  while has_reminded and caller.process and not result.own and process and process ~= caller.process do
     local earlier = calls[process]
     if not (earlier and earlier.is_reminder) and not remind(process, 0) then
       table.insert(gone, process)
@@ -183,7 +197,7 @@ local function call_due(room, queued, caller, wanted)
     process = queued()
   end
   -- Permits that no other process needs go to the caller's other tasks.
-  while result.own and #result.own < wanted and pick() do
+  while result.own and #result.own < caller.wanted and pick() do
     table.insert(result.own, pick())
     is_free[pick()] = nil
   end
@@ -202,6 +216,6 @@ local function call_next(queue, calls, key, number, readers, is_released, releas
   local queued = members(queue)
   local free = readers == 1 and {} or {number}
   local room = {queue = queue, calls = calls, keys = {[number] = key}, free = free, readers = readers, is_released = is_released}
-  local result = queued and call_due(room, queued)
+  local result = queued and call_due(room, queued, {})
   return result and result.other and result.other ~= releaser
 end

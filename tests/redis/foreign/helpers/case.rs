@@ -52,15 +52,15 @@ impl Operation {
             Kind::Fenced => &[Acquire(Counter), KeepWaiting(Counter), Detach, Resume],
             Kind::Shared => &[Unlock],
             Kind::OneOf => &[
-                Wait(Reservations),
-                KeepWaiting(Reservations),
+                Wait(Calls),
+                KeepWaiting(Calls),
                 Inspect,
                 List,
                 Detach,
                 Resume,
                 Unlock,
             ],
-            Kind::SomeOf => &[Wait(Reservations), KeepWaiting(Reservations)],
+            Kind::SomeOf => &[Wait(Calls), KeepWaiting(Calls)],
             Kind::Election => &[Acquire(Counter), Inspect],
             // It waits like a plain lock, before it has a ticket.
             Kind::Resume => return vec![Extend, Release, Drop],
@@ -158,7 +158,7 @@ impl Case<'_> {
     fn expected_error(&self, key: Key) -> Option<(&'static str, &'static [&'static str])> {
         match key {
             _ if !self.blocks_quorum => None,
-            Key::Queue | Key::Reservations => None,
+            Key::Queue | Key::Calls => None,
             Key::Counter => Some(("NoQuorum", &["another name"])),
             _ if !self.can_classify => Some(("", &[])),
             Key::Lock if self.data.may_be_lock() => Some(("Taken", &["another library"])),

@@ -18,7 +18,7 @@ pub fn kinds() -> impl Iterator<Item = Kind> {
 pub enum Key {
     Lock,
     Queue,
-    Reservations,
+    Calls,
     Counter,
     Marker,
 }
@@ -30,7 +30,7 @@ impl Key {
             Self::Lock => format!("lock:{}", kind.key(name)),
             Self::Queue if kind.is_permit() => format!("lock:{}:queue", kind.queue(name)),
             Self::Queue => format!("{{lock:{name}}}:queue"),
-            Self::Reservations => format!("lock:{}:since", kind.queue(name)),
+            Self::Calls => format!("{}:since", Self::Queue.of(kind, name)),
             Self::Counter => format!("{{lock:{name}}}:fence"),
             Self::Marker if kind == Kind::OnceEvery => {
                 let period = PERIOD.as_millis();

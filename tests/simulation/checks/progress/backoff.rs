@@ -93,12 +93,18 @@ impl Pause {
     /// Whether quarantines ruled out a quorum in the attempt before it.
     fn met_quarantine(&self, view: View<'_>) -> bool {
         let View { world, client, .. } = view;
-        let mut from = self.began.saturating_sub(view.timeout());
-        // If the client was frozen in that attempt, some of the votes are from before.
-        if from < world.resumed_at[client].get() {
-            from = world.paused_at[client].get().saturating_sub(view.timeout());
+        let timeout = view.timeout();
+        let mut periods = vec![(self.began.saturating_sub(timeout), self.began)];
+        // If the client was frozen in that attempt, some of the votes are from before. What happened to
+        // the masters meanwhile is no excuse.
+        if periods[0].0 < world.resumed_at[client].get() {
+            let frozen = world.paused_at[client].get();
+            periods.push((frozen.saturating_sub(timeout), frozen));
         }
-        let votes = |master: &Master| view.span(master, from, self.began).worst.votes;
+        let votes = |master: &Master| {
+            let mut periods = periods.iter();
+            periods.all(|(from, to)| view.span(master, *from, *to).worst.votes)
+        };
         world.quorum(votes).is_none()
     }
 

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use super::waiting::{LONGEST_IDLE, MOST_OVERTAKEN};
 use crate::engine::clock::{ms, now};
-use crate::engine::sickness::Sickness;
 use crate::engine::world::World;
-use crate::workload::contention::Plan;
+use crate::workload::contention::{Load, Plan};
 use crate::workload::setting::DEFAULT_TTL;
 
 /// The share of a task that holds the lock alone. A reader's share is 1.
@@ -18,19 +17,12 @@ pub(crate) const WHOLE: u32 = 1_000;
 /// A fair request is not overtaken by one that was made more than this much later.
 const TOLERANCE: Duration = ms(100);
 
-/// Fair requests keep their order while the queue's master answers within this time.
-const LONGEST_ORDERED_ROUND_TRIP: Duration = ms(300);
-
-/// If a master refuses to keep a queue, all waiters have moved to the next within this time.
-const QUEUE_MOVES_WITHIN: Duration = ms(2_000);
-
 pub(crate) struct Turns {
     is_fair: bool,
+    /// The longest round trip to a healthy master.
     far: Duration,
-    /// The longest round trip to any master.
-    round_trip: Cell<Duration>,
-    /// The order of fair requests holds for those that are made from this time on.
-    ordered_from: Cell<Duration>,
+    /// Whether others can be served while a waiter's call and attempt travel.
+    has_permits: bool,
     requests: RefCell<Vec<Request>>,
     /// The sum of the holders' shares.
     held: Cell<u32>,
@@ -41,9 +33,17 @@ struct Request {
     client: usize,
     asked: Duration,
     served: Option<Duration>,
-    /// The request is the earliest of its process.
-    is_first: bool,
+    /// The request's wait has ended without the lock, as it may in an overload or with `fail_if_busy`.
+    has_given_up: bool,
+    /// Since when the request has been the earliest of its process.
+    first_since: Option<Duration>,
     overtakers: usize,
+}
+
+impl Request {
+    fn is_waiting(&self) -> bool {
+        self.served.is_none() && !self.has_given_up
+    }
 }
 
 impl Turns {
@@ -51,35 +51,34 @@ impl Turns {
         Self {
             is_fair: plan.load.is_fair(),
             far: plan.far,
-            round_trip: Cell::new(plan.far),
-            ordered_from: Cell::default(),
+            has_permits: plan.load == Load::OneOf && plan.permits > 1,
             requests: RefCell::default(),
             held: Cell::new(0),
             last_left: Cell::default(),
         }
     }
 
-    pub(crate) fn record_sickness(&self, sickness: Sickness) {
-        let round_trip = self.far + sickness.delay();
-        self.round_trip.update(|longest| longest.max(round_trip));
-        if sickness.refuses_joins() {
-            self.ordered_from.set(now() + QUEUE_MOVES_WITHIN);
-        }
-    }
-
     /// Returns the number of the new request.
     pub(crate) fn ask(&self, client: usize) -> usize {
         let mut requests = self.requests.borrow_mut();
-        let is_ahead = |other: &Request| other.client == client && other.served.is_none();
+        let is_ahead = |other: &Request| other.client == client && other.is_waiting();
         let is_first = !requests.iter().any(is_ahead);
         requests.push(Request {
             client,
             asked: now(),
             served: None,
-            is_first,
+            has_given_up: false,
+            first_since: is_first.then(now),
             overtakers: 0,
         });
         requests.len() - 1
+    }
+
+    pub(crate) fn stop_waiting(&self, number: usize) {
+        let mut requests = self.requests.borrow_mut();
+        requests[number].has_given_up = requests[number].served.is_none();
+        let client = requests[number].client;
+        promote_next(&mut requests, client);
     }
 
     pub(crate) fn enter(&self, world: &World, number: usize, share: u32) {
@@ -93,10 +92,11 @@ impl Turns {
         world.tell(format_args!(
             "--- c{client} is served, and asked at {asked:?}"
         ));
-        let waiting = requests.iter_mut().filter(|other| other.served.is_none());
-        let mut next_of_process = None;
-        for other in waiting {
-            other.overtakers += usize::from(other.is_first && other.asked + LONGEST_IDLE <= asked);
+        // A semaphore goes on granting its other permits while the waiter's join, call and attempt travel.
+        let travel = 2 * self.far * u32::from(self.has_permits);
+        for other in requests.iter_mut().filter(|other| other.is_waiting()) {
+            let is_first = other.first_since.is_some_and(|at| at + travel <= now());
+            other.overtakers += usize::from(is_first && other.asked + LONGEST_IDLE <= asked);
             let why = if other.overtakers > MOST_OVERTAKEN {
                 Some("later requests keep overtaking it".to_owned())
             } else {
@@ -109,25 +109,15 @@ impl Turns {
                     "P3: c{client} has waited since {asked:?}, and {why}"
                 ));
             }
-            if other.client == client {
-                next_of_process.get_or_insert(other);
-            }
         }
-        if let Some(next) = next_of_process {
-            next.is_first = true;
-        }
+        promote_next(&mut requests, client);
     }
 
     /// Whether a fair request that is served now had to wait for the earlier one, which must have
     /// reached the queue before the later one was told to try. A fenced attempt takes two round trips
     /// to a quorum.
     fn is_out_of_order(&self, earlier: Duration, later: Duration) -> bool {
-        let round_trip = self.round_trip.get();
-        self.is_fair
-            && round_trip <= LONGEST_ORDERED_ROUND_TRIP
-            && self.ordered_from.get() <= earlier
-            && earlier + TOLERANCE < later
-            && earlier + round_trip + 2 * self.far < now()
+        self.is_fair && earlier + TOLERANCE < later && earlier + 3 * self.far < now()
     }
 
     pub(crate) fn leave(&self, share: u32) {
@@ -142,7 +132,7 @@ impl Turns {
             return;
         }
         let requests = self.requests.borrow();
-        let is_overdue = |each: &&Request| each.served.is_none() && each.asked + limit <= now();
+        let is_overdue = |each: &&Request| each.is_waiting() && each.asked + limit <= now();
         if let Some(Request { client, asked, .. }) = requests.iter().find(is_overdue) {
             let left = self.last_left.get();
             world.breaks(format!(
@@ -178,9 +168,19 @@ impl Turns {
         turns.max().unwrap()
     }
 
-    /// The longest wait of any request, served or not.
+    /// The longest wait of any request that was served, or still waits.
     pub(crate) fn longest_wait(&self) -> Duration {
         let wait = |request: &Request| request.served.unwrap_or(now()) - request.asked;
-        self.requests.borrow().iter().map(wait).max().unwrap()
+        let requests = self.requests.borrow();
+        let lasting = requests.iter().filter(|request| !request.has_given_up);
+        lasting.map(wait).max().unwrap()
+    }
+}
+
+/// Records that the client's earliest waiting request is now its first.
+fn promote_next(requests: &mut [Request], client: usize) {
+    let is_next = |other: &&mut Request| other.client == client && other.is_waiting();
+    if let Some(next) = requests.iter_mut().find(is_next) {
+        next.first_since.get_or_insert_with(now);
     }
 }

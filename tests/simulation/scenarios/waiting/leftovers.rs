@@ -1,14 +1,11 @@
-//! A key that a dead client left on a minority of masters keeps nobody from a free lock (P2, P3),
-//! also on the master with the queue.
+//! A key that a dead client left on a minority of masters keeps nobody from a free lock (P2, P3).
 
 use std::future::pending;
 use std::time::Duration;
 
 use redquorum::{Redlock, Wait};
-use redquorum_test_support::kind::Kind::Plain;
 use tokio::time::sleep;
 
-use super::{connect, play, queue, run_everywhere};
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{START, first_result};
 use crate::engine::sickness::LEFTOVER;
@@ -88,7 +85,7 @@ fn p3_a_waiter_finds_a_lock_free_beside_leftovers() {
                 held_for,
                 ..WAITER
             };
-            assert_served(case, ms(2_200))
+            assert_served(case, ms(100))
         };
         let pairs = (0..5).flat_map(|first| (0..first).map(move |second| [first, second]));
         assert_ne!(pairs.filter(|stale| case(5, stale)).count(), 0);
@@ -111,32 +108,5 @@ fn p2_p3_a_lock_is_granted_beside_a_leftover_and_a_master_that_has_slowed_down()
                 assert_served(case, ms(within));
             }
         }
-    }
-}
-
-/// A key on a quorum is no leftover, so the other masters need not hear of each poll.
-#[test]
-fn a_waiter_behind_a_holder_that_wakes_nobody_joins_other_masters_at_every_second_poll() {
-    for (masters, token) in [(3, LEFTOVER), (5, LEFTOVER), (3, "theirs"), (5, "theirs")] {
-        play(masters, async move |world| {
-            for master in &world.masters {
-                master.plant("a", token);
-            }
-            let _waiter = queue(Plain.call(&connect(world).await, "a")).await;
-            sleep(ms(500)).await;
-            // Each join makes the queue again.
-            let mut polls = vec![0; masters];
-            for _ in 0..10 {
-                run_everywhere(world, "DEL {a}:queue");
-                assert!(!world.masters.iter().any(|master| master.has_queue()));
-                sleep(ms(1_000)).await;
-                for (count, master) in polls.iter_mut().zip(&world.masters) {
-                    *count += usize::from(master.has_queue());
-                }
-            }
-            polls.sort_unstable();
-            assert_eq!(polls.pop(), Some(10));
-            assert_eq!(polls, vec![5; masters - 1]);
-        });
     }
 }

@@ -4,11 +4,12 @@ mod backoff;
 mod busy_process;
 mod contention;
 mod fair;
-mod hung_queue;
+mod hung_master;
 mod leftovers;
 mod minimum_hold;
 mod needless_attempts;
 mod order;
+mod rates;
 mod semaphore;
 mod sick_minority;
 mod wakeup;
@@ -70,7 +71,7 @@ pub(super) fn delay_newest(world: &World, delay: Duration) {
     }
 }
 
-fn run_everywhere(world: &World, line: &str) {
+pub(crate) fn run_everywhere(world: &World, line: &str) {
     for master in &world.masters {
         master.run(line);
     }

@@ -1,7 +1,7 @@
 //! Waiters are served in the order of their arrival, unless they are gone.
 
 use redquorum::{Redlock, Wait};
-use redquorum_test_support::kind::Kind::{self, OneOf, Shared};
+use redquorum_test_support::kind::Kind::{self, Shared};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -67,9 +67,8 @@ fn s19_silent_waiters_lose_their_places_together() {
         }
         let waiter = queue(room.call(&connect(world).await)).await;
         let _reader = is_reader.then_some(held);
-        // A permit is reserved for each of them in turn.
-        let limit = if room.kind == OneOf { 2_000 } else { 1_250 };
-        served_within(ms(limit) + room.hand_over(), waiter).await;
+        // A poll, and then the time in which a process that is 300 ms away can react.
+        served_within(ms(1_400) + room.hand_over(), waiter).await;
     });
 }
 

@@ -1,7 +1,7 @@
 //! The waiters for a busy semaphore all get their share of it, beside a slow or distant master (P3).
 //! Each run has the checks of `checks/progress/turns.rs`.
 
-use super::sick_minority::{QUEUES_MASTER, beside, crowd_beside, run_with_seed};
+use super::sick_minority::{beside, crowd_beside, run_with_seed};
 use crate::engine::clock::ms;
 use crate::engine::sickness::Sickness;
 use crate::workload::contention::{Layout, Load, Plan};
@@ -80,7 +80,7 @@ fn p3_a_master_that_is_slow_for_one_client_starves_nobody_of_permits() {
 fn p3_a_client_beside_the_queues_distant_master_gets_its_share_of_a_large_semaphore() {
     for (far, seed) in [(80, 0), (120, 1), (120, 3), (200, 0)] {
         let plan = Plan {
-            layout: Layout::Outpost(QUEUES_MASTER),
+            layout: Layout::Outpost(2),
             far: ms(far),
             ..large(&[])
         };

@@ -8,16 +8,19 @@ use crate::engine::clock::ms;
 use crate::engine::sickness::{self, Sickness};
 use crate::engine::world::World;
 use crate::workload::contention::{Layout, Load, Plan};
-
-/// Of three masters, this one leads for the resource of these runs.
-pub(super) const QUEUES_MASTER: usize = 2;
+use crate::workload::setting::Setting;
 
 pub(super) fn run(plan: &Plan) -> Rc<Turns> {
     run_with_seed(0, plan)
 }
 
 pub(super) fn run_with_seed(seed: u64, plan: &Plan) -> Rc<Turns> {
-    let world = World::new(sickness::setting_of(seed, plan), false);
+    run_in(sickness::setting_of(seed, plan), plan)
+}
+
+pub(super) fn run_in(setting: Setting, plan: &Plan) -> Rc<Turns> {
+    let seed = setting.seed;
+    let world = World::new(setting, false);
     sickness::run(&world, plan).unwrap_or_else(|broken| panic!("{broken}\nseed {seed}, {plan:?}"))
 }
 
@@ -202,33 +205,6 @@ fn p3_the_tasks_of_new_clients_of_a_slow_master_do_not_keep_splitting_the_votes(
     }
 }
 
-#[test]
-fn a_master_that_has_become_much_slower_costs_no_turns() {
-    for load in [Load::Plain, Load::OneOf, Load::LockAll] {
-        let [healthy, sick] = [&[][..], &[Sickness::Slow(ms(250))]]
-            .map(|sicknesses| run(&beside(load, sicknesses)).recent());
-        assert!(10 * sick >= 9 * healthy, "{load:?}: {sick} of {healthy}");
-    }
-}
-
-/// The first slow master raises the short timeout, so only a late join shows the second.
-#[test]
-fn two_masters_that_have_become_much_slower_cost_no_turns() {
-    for (clients, tasks, section) in [(2, 3, 5), (4, 1, 10), (8, 1, 50)] {
-        let [healthy, sick] = [&[][..], &[Sickness::Slow(ms(200)); 2]].map(|sicknesses| {
-            let plan = Plan {
-                masters: 5,
-                clients,
-                tasks,
-                section: ms(section),
-                ..beside(Load::Plain, sicknesses)
-            };
-            run(&plan).recent()
-        });
-        assert!(10 * sick >= 9 * healthy, "{clients}: {sick} of {healthy}");
-    }
-}
-
 /// If the others avoided that master, the client beside it would queue alone.
 #[test]
 fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
@@ -251,7 +227,7 @@ fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
 #[test]
 fn p3_a_client_beside_a_distant_master_is_not_starved_of_a_lock_with_a_minimum_hold() {
     let plan = Plan {
-        layout: Layout::Outpost(QUEUES_MASTER),
+        layout: Layout::Outpost(2),
         far: ms(80),
         section: ms(150),
         ..Plan::of(Load::MinHold)
@@ -291,11 +267,7 @@ fn p3_a_process_with_long_sections_does_not_keep_a_lock_whose_queue_is_on_a_slow
 /// sleep until its poll. Distance varies who is first, and other tasks of a process win out of turn.
 #[test]
 fn p3_the_first_waiter_always_learns_when_a_minimum_hold_ends() {
-    let layouts = [
-        Layout::OneFar(QUEUES_MASTER),
-        Layout::AllFar,
-        Layout::Regions,
-    ];
+    let layouts = [Layout::OneFar(2), Layout::AllFar, Layout::Regions];
     for load in [Load::MinHold, Load::FairMinHold] {
         for (layout, tasks) in layouts
             .into_iter()
@@ -319,7 +291,7 @@ fn p3_the_first_waiter_always_learns_when_a_minimum_hold_ends() {
 #[test]
 fn a_distant_queue_adds_one_round_trip_to_a_minimum_hold() {
     let plan = Plan {
-        layout: Layout::OneFar(QUEUES_MASTER),
+        layout: Layout::OneFar(2),
         far: ms(30),
         ..Plan::of(Load::MinHold)
     };

@@ -13,7 +13,7 @@ use super::{
     ROUND_TRIP, Room, SETTLE, connect, hold, hold_plain, play, queue, queue_plain, run_everywhere,
     served_within,
 };
-use crate::engine::clock::{ms, now};
+use crate::engine::clock::ms;
 use crate::engine::world::World;
 
 #[test]
@@ -27,19 +27,20 @@ fn p3_a_waiter_is_woken_by_a_release() {
     Room::play(|_| true, scenario);
 }
 
-/// That is how another library releases.
+/// That is how another library releases. Nobody is called, so the first waiter polls.
 #[test]
-fn p3_a_waiter_is_woken_by_deletion() {
-    let scenario = async |world: &World, room: Room| {
-        let key = room.kind.key("a");
-        world.masters[0].plant(&key, "theirs");
-        let waiter = queue(room.call(&connect(world).await)).await;
-        // The master sends its notifications at each tenth of a second.
-        sleep(ms(299) - ms(u64::from(now().subsec_millis() % 100))).await;
-        run_everywhere(world, &format!("DEL {key}"));
-        served_within(room.hand_over(), waiter).await;
-    };
-    Room::play(|_| true, scenario);
+fn p3_a_waiter_gets_a_deleted_lock_within_a_quarter_of_a_second() {
+    for held_for in [10, 300, 2_000, 4_321].map(ms) {
+        let scenario = async move |world: &World, room: Room| {
+            let key = room.kind.key("a");
+            world.masters[0].plant(&key, "theirs");
+            let waiter = queue(room.call(&connect(world).await)).await;
+            sleep(held_for).await;
+            run_everywhere(world, &format!("DEL {key}"));
+            served_within(ms(250), waiter).await;
+        };
+        Room::play(|_| true, scenario);
+    }
 }
 
 #[test]
@@ -62,7 +63,7 @@ fn p3_a_waiter_is_woken_when_masters_come_back() {
     });
 }
 
-/// The holder was expected to wake the waiter, so the key is not tracked.
+/// The holder was expected to wake the waiter, so the waiter polls only once a second.
 #[test]
 fn p3_the_next_poll_finds_that_an_operator_has_deleted_the_lock() {
     play(3, async |world| {
@@ -101,7 +102,6 @@ fn p3_a_release_ends_a_pause() {
     Room::play(|_| true, scenario);
 }
 
-/// Each change of the key wakes the waiter.
 #[test]
 fn the_extensions_of_another_library_use_up_no_attempts() {
     play(3, async |world| {
@@ -112,6 +112,6 @@ fn the_extensions_of_another_library_use_up_no_attempts() {
             sleep(ms(200)).await;
         }
         run_everywhere(world, "DEL a");
-        served_within(ms(100) + 3 * ROUND_TRIP, waiter).await;
+        served_within(ms(250), waiter).await;
     });
 }

@@ -1,5 +1,4 @@
-//! Waiters leave a queue whose master hangs or has a dead client's key, and watching that master
-//! costs a long wait little.
+//! A master that hangs, or has a dead client's key, delays no waiter (P3).
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -15,14 +14,9 @@ use super::{
     queue_plain, served_within,
 };
 use crate::engine::clock::{ms, now};
-use crate::engine::harness::{START, Simulation};
-use crate::engine::master::Master;
+use crate::engine::harness::START;
 use crate::engine::network::Health;
 use crate::engine::world::World;
-
-/// The probe and the next join each wait for the hung master's reply timeout. A permit's join waits
-/// for 50 ms.
-const TIMEOUTS: Duration = ms(100);
 
 /// A job or a ticket also waits for the hung master itself, which may have the only copy (S25, S26).
 fn needs_only_a_quorum(kind: Kind) -> bool {
@@ -30,23 +24,21 @@ fn needs_only_a_quorum(kind: Kind) -> bool {
 }
 
 #[test]
-fn p3_a_waiter_leaves_a_hung_master_within_half_of_its_wait_or_a_tenth_of_a_second() {
+fn p3_a_master_that_hangs_during_a_wait_does_not_lengthen_it() {
     for waited in [10, 110, 310, 700, 1_510, 2_010].map(ms) {
         let scenario = async move |world: &World, room: Room| {
             let held = hold(room.rival(&connect(world).await)).await;
             let waiter = queue(room.call(&connect(world).await)).await;
             sleep(waited.saturating_sub(SETTLE)).await;
-            let hung = world.masters.iter().position(Master::has_queue).unwrap();
-            world.set_health(hung, Health::Stalled);
+            world.set_health(waited.as_millis() as usize % 3, Health::Stalled);
             drop(held);
-            let noticed = (waited / 2).max(ms(100));
-            served_within(noticed + TIMEOUTS + room.hand_over(), waiter).await;
+            served_within(room.hand_over(), waiter).await;
         };
         Room::play_on(3, needs_only_a_quorum, scenario);
     }
 }
 
-/// A join that the master executed only after its hang would move the waiter back in that queue.
+/// The end of a hang must not make all waiters join again.
 #[test]
 fn p3_waiters_keep_their_order_when_the_hung_master_returns() {
     play(3, async |world| {
@@ -55,12 +47,12 @@ fn p3_waiters_keep_their_order_when_the_hung_master_returns() {
         for _ in 0..3 {
             waiters.push(queue_plain(world).await);
         }
-        let hung = world.masters.iter().position(Master::has_queue).unwrap();
+        let hung = 0;
         world.set_health(hung, Health::Stalled);
         sleep(ms(500)).await;
         let joins = || {
             let log = world.log.borrow();
-            let is_join = |line: &&String| line.contains("{a}:queue") && line.contains(" 1000 ");
+            let is_join = |line: &&String| line.contains("{a}:queue:since redquorum:");
             log.lines().iter().filter(is_join).count()
         };
         let before = joins();
@@ -119,44 +111,13 @@ fn p3_a_busy_lock_keeps_changing_hands_while_each_master_hangs_in_turn() {
             };
             let longest = longest_wait(&calls, hangs).await;
             assert!(
-                longest <= healthy + ms(250),
+                longest <= healthy + ms(50),
                 "{processes} of {kinds:?}: {longest:?}, and {healthy:?} without a hang"
             );
         });
     }
 }
 
-/// The probes that a process sends while 64 tasks wait for so many locks: in the first two seconds,
-/// and in the next four.
-fn probes(masters: usize, locks: usize) -> [usize; 2] {
-    let mut sim = Simulation::of(masters);
-    let name = move |task: usize| (task % locks).to_string();
-    let _held = sim.start(0, async move |redlock| {
-        redlock.lock_all((0..locks).map(name)).await.unwrap()
-    });
-    let _waiting = sim.start(1, async move |redlock| {
-        sleep(ms(500)).await;
-        join_all((0..64).map(|task| redlock.lock(name(task)).into_future())).await
-    });
-    let counts = [500, 2_500, 6_500].map(|time| {
-        sim.run_until(time);
-        sim.lines(&["DEL {none0}"]).len()
-    });
-    [counts[1] - counts[0], counts[2] - counts[1]]
-}
-
-#[test]
-fn waiters_share_their_probes_and_a_long_wait_sends_none() {
-    assert_eq!(probes(3, 1), [6, 0]);
-    assert_eq!(probes(3, 64), [3 * 6, 0]);
-}
-
-#[test]
-fn a_waiter_sends_no_probe_to_the_only_master() {
-    assert_eq!(probes(1, 1), [0, 0]);
-}
-
-/// Any of the masters may be the one with the queue.
 #[test]
 fn p3_a_dead_clients_key_or_a_hung_master_delays_no_hand_over() {
     const RELEASE: Duration = ms(600);
