@@ -58,7 +58,7 @@ const ROWS: [Row; 25] = [
     ("fair-fleet", "fair(): 4 processes of 4 tasks; section 1 ms"),
     ("fair-local", "fair(): 16 tasks; section 1 ms"),
     ("idle-waiters", "1 000 tasks wait for one lock"),
-    ("idle-waiters-own-locks", "5 000 tasks wait for a lock each"),
+    ("idle-waiters-own-locks", "3 000 tasks wait for a lock each"),
     ("hand-over", "a process waits for another's release"),
     ("dead-holder", "the holder has died, and its TTL was 1 s"),
     (

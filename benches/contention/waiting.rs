@@ -7,7 +7,7 @@ use redquorum_benches::Bar::{Ratio, Value};
 use redquorum_benches::Counts::{Less, Worst};
 use redquorum_benches::support::fleet::Fleet;
 use redquorum_benches::{
-    Client, Figure, Masters, Options, Reading, Subject, TTL, clock, median, sorted, take_turns,
+    Client, Figure, Masters, Options, Reading, Subject, TTL, clock, median, take_turns,
 };
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -33,11 +33,8 @@ pub async fn for_one_lock(options: &Options) -> Vec<Figure> {
 pub async fn for_many_locks(options: &Options) -> Vec<Figure> {
     take_turns(&SUBJECTS, options, async |subject| {
         let length = options.length().max(SHORTEST_COUNT);
-        let [cpu, _, each, another] = wait(5000, 5000, subject, length).await;
-        // A waiter joins the queue every second, and reads two other masters at every second join
-        // (P3). That is 2 commands a second, and the count may include one more poll with its reads:
-        // 23 commands in 10 s. A further command in each cycle would make 2.5.
-        vec![cpu, each.bar(Value(2.3)), another.bar(Ratio(2.0))]
+        let [cpu, _, executed, another] = wait(3000, 3000, subject, length).await;
+        vec![cpu, executed.bar(Value(12_000.0)), another.bar(Ratio(2.0))]
     })
     .await
 }
@@ -79,8 +76,8 @@ async fn connect(subject: Subject) -> (Fleet, Client) {
     (fleet, subject.connect(&urls, masters, Wait::Forever).await)
 }
 
-/// So many tasks of this process wait for so many locks. Gives their CPU time, commands to the
-/// busiest master, those of each task to all masters, and how long another lock takes meanwhile.
+/// So many tasks of this process wait for so many locks. Gives their CPU time, the commands that
+/// the busiest master gets and executes, and how long another lock takes meanwhile.
 async fn wait(tasks: usize, locks: usize, subject: Subject, length: Duration) -> [Reading; 4] {
     let (fleet, client) = connect(subject).await;
     let before = time_of_another(&client).await;
@@ -99,17 +96,19 @@ async fn wait(tasks: usize, locks: usize, subject: Subject, length: Duration) ->
     let cpu_before = clock::cpu();
     sleep(length).await;
     let cpu = (clock::cpu() - cpu_before) / length.as_secs_f64();
-    let commands = commands(&fleet).await.into_iter().zip(commands_before);
+    let commands_after = commands(&fleet).await;
     let seconds = clock::now() - began;
-    let commands = sorted(commands.map(|(after, before)| (after - before) / seconds));
-    let busiest = commands[commands.len() - 1];
-    let all = commands.iter().sum::<f64>();
+    let [sent, executed] = [0, 1].map(|kind| {
+        let counts = commands_after.iter().zip(&commands_before);
+        let rates = counts.map(|(after, before)| (after[kind] - before[kind]) / seconds);
+        rates.fold(0.0, f64::max)
+    });
     let mut another = time_of_another(&client).await;
     another.compare("before", &before);
     [
         Reading::new("CPU", Less("% of a core"), Ok(cpu * 100.0)),
-        Reading::new("commands to the busiest", Less("/s"), Ok(busiest)),
-        Reading::new("commands of each task", Less("/s"), Ok(all / tasks as f64)),
+        Reading::new("commands to the busiest", Less("/s"), Ok(sent)),
+        Reading::new("with those in scripts", Less("/s"), Ok(executed)),
         another,
     ]
 }
@@ -126,20 +125,17 @@ async fn abandon(locks: &[String], ttl: u64, fleet: &Fleet) {
     }
 }
 
-/// How many commands clients have sent to each master so far. The server also counts what scripts
-/// call. Clients send `PTTL` alone, and the script that joins a queue calls `PTTL` and `TIME` once.
-/// Each `CLIENT CACHING` comes with a `GET`.
-async fn commands(fleet: &Fleet) -> Vec<f64> {
+/// For each master, how many commands clients have sent so far, and how many it has executed, which
+/// includes those that scripts call. Clients send `PTTL` alone, and a join calls `PTTL` and `ZADD` once.
+async fn commands(fleet: &Fleet) -> Vec<[f64; 2]> {
     let mut counts = Vec::new();
     for master in fleet.iter() {
         let calls = async |command| master.commandstats(command).await;
-        let looks = calls("pttl").await.saturating_sub(calls("time").await);
-        counts.push(
-            (looks
-                + calls("client|caching").await * 2
-                + calls("evalsha").await
-                + calls("set").await) as f64,
-        );
+        let looks = calls("pttl").await.saturating_sub(calls("zadd").await);
+        let sent = looks + calls("evalsha").await + calls("set").await;
+        let executed = master.info("stats", "total_commands_processed").await;
+        let executed = executed.and_then(|count| count.parse().ok());
+        counts.push([sent as f64, executed.expect("a healthy master")]);
     }
     counts
 }

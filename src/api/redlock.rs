@@ -46,8 +46,8 @@ use crate::settings::timing::SECOND_LOOK_AFTER;
 ///
 /// These figures add to the manual's [running costs](crate::guide::operations#running-costs).
 ///
-/// - Each master gets the commands of every lock, but only one keeps a lock's queue. All tasks of a
-///   process that wait for one lock send at most 180 commands a minute in total.
+/// - All tasks of a process that wait for one lock send each master one command a second in total.
+///   Behind another library's holder, the first waiting process sends up to six.
 /// - A cycle with a fencing token takes 12 commands, counting those inside scripts.
 /// - An idle process sends 144 commands a minute to each node of a cluster. Behind Sentinel, it
 ///   sends 24 to the primary, and about 180 to each sentinel.

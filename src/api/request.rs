@@ -211,12 +211,10 @@ impl Request {
     /// ```
     ///
     /// A fair request is not overtaken by a fair request that was made over 100 ms later, so use
-    /// `fair` in all clients of the lock. One master keeps the order. It may be distant or slow, but
-    /// if it hangs, restarts or refuses writes, the requests that wait at that moment lose their
-    /// order. [P3] has the limits, and says when other requests can overtake.
+    /// `fair` in all clients of the lock. A quorum of the masters keeps the order, so a minority may be
+    /// slow or down. [P3] has the limits, and says when other requests can overtake.
     ///
-    /// A fair request takes one more round trip, to that master, and each hand-over waits for it.
-    /// So if that master slows down, a long queue can outlast the default [`wait`](Self::wait).
+    /// A fair request takes one more round trip, because it joins the queue even if the lock is free.
     /// The order needs scripts and pub/sub. Without them, the first fair request logs a warning.
     ///
     /// `fair` has no effect on a request that does not wait, such as one with

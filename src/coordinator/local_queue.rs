@@ -58,6 +58,8 @@ pub(crate) struct LocalQueue {
     streak_began: Option<Instant>,
     /// The permits that were named as free for this process, and that no task has tried.
     offers: Vec<u16>,
+    /// The master of each call for an unusable permit since the last usable one.
+    declined: Vec<usize>,
     status: LockStatus,
 }
 
@@ -192,6 +194,7 @@ impl LocalQueue {
             has_met_others: others_may_wait,
             streak_began: None,
             offers: Vec::new(),
+            declined: Vec::new(),
             status: LockStatus::default(),
         }
     }
@@ -473,6 +476,18 @@ impl LocalQueue {
             self.wake_head();
         }
         true
+    }
+
+    /// Passing on a permit that the head can't use takes the process out of that master's queue, so the
+    /// head joins again. It stops doing so after a few, or such a permit could go round for ever.
+    pub(super) fn on_permit(&mut self, client: ClientName, master: usize, number: u16) {
+        const MOST_DECLINED: usize = 3;
+        let declined = self.declined.iter().filter(|other| **other == master);
+        if self.can_use(number) {
+            self.declined.clear();
+        } else if declined.count() < MOST_DECLINED && self.on_reminded(client) {
+            self.declined.push(master);
+        }
     }
 
     /// Has the head join again, if it has joined as `client`. Returns whether it has.

@@ -146,6 +146,9 @@ impl LocalQueues {
 
     /// See [`LocalQueue::on_called`].
     pub(crate) fn on_called(&self, client: ClientName, master: usize, key: &[u8]) -> bool {
+        if let Some((semaphore, number)) = permits::parse_key(key) {
+            self.with_queue(&semaphore, |queue| queue.on_permit(client, master, number));
+        }
         self.notify(key, |queue, number| queue.on_called(client, master, number))
     }
 

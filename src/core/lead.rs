@@ -1,15 +1,15 @@
-/// Picks the lead server for a key: the server that breaks ties, and stores the queue of waiters.
+/// Picks the lead server for a key: the server whose grant breaks a tie.
 /// All clients that identify each server by the same number pick the same server. Each item of
 /// `servers` is a master's index and the server's number, and the result is the index. Returns
 /// `None` if there are no servers.
 ///
 /// The server with the greatest `mix(fnv(key) ^ mix(number))` wins, where `fnv` is the 64-bit FNV-1a
-/// hash, and `mix` is the finalizer of splitmix64. For a queue, the library passes these values:
+/// hash, and `mix` is the finalizer of splitmix64. The library passes these values:
 ///
-/// - The servers are the connected masters that can send it wake-ups.
+/// - The servers are the connected masters that can grant a lock, and are not much slower than a
+///   quorum.
 /// - A server's number is `fnv` of the `run_id` in its `INFO`, or of its address if it has none.
-/// - `key` is the lock's key. All permits of a semaphore share one queue, so for a semaphore named
-///   `r` with the key prefix `lock:`, `key` is `lock:{r}:permit:any`.
+/// - `key` is the lock's key.
 ///
 /// The order of the servers does not matter. If a server is removed, only that server's keys move,
 /// and they are spread over the other servers (rendezvous hashing).

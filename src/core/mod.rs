@@ -20,7 +20,7 @@
 //! | [`FenceRound`] | the second part of a fenced acquisition |
 //! | [`helper_key()`], [`is_helper_key`] | the reserved keys beside a lock, such as the fencing counter |
 //! | [`Backoff`] | the random delay between two attempts |
-//! | [`lead()`] | which master decides ties for a key and stores the key's queue |
+//! | [`lead()`] | which master decides ties for a key |
 //! | [`Renewal`] | when an auto-extended lease is extended |
 //! | [`Quarantine`], [`Age`] | for how long a master that has just started can't vote |
 //! | [`LimitedPause`] | when a client with `max_pause` lets a master vote before the quarantine ends |

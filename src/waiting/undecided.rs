@@ -229,6 +229,16 @@ fn rival_tokens(reading: &Reading<'_>, own: u64) -> Option<BTreeSet<u64>> {
         view.verdict() == read::Verdict::Data || view.holders().any(|holder| hash(holder) != own)
     };
     let open: Vec<View<'_>> = reading.views().filter(|view| !is_held(view)).collect();
-    let tokens = open.iter().flat_map(|view| &view.tokens).map(hash);
+    // An ACL without `PTTL` lets only free keys be read. Any other key counts as one more rival's.
+    let unreadable = reading
+        .faults
+        .iter()
+        .filter(|(_, fault)| fault.is_permanent());
+    let unreadable = unreadable.map(|(master, _)| *master as u64);
+    let tokens = open
+        .iter()
+        .flat_map(|view| &view.tokens)
+        .map(hash)
+        .chain(unreadable);
     (!open.is_empty()).then(|| tokens.filter(|token| *token != own).collect())
 }

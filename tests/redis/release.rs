@@ -93,8 +93,8 @@ async fn releases_that_are_rejected_are_not_repeated_all_of_them_for_each_new_on
 
 #[tokio::test]
 async fn a_master_that_rejects_the_lock_is_owed_no_release_of_it() {
-    // With channels, the first release also tries to wake a waiter, and is sent again without that.
-    for (channels, expected) in [("resetchannels", 40), ("allchannels", 41)] {
+    let expected = 40;
+    for channels in ["resetchannels", "allchannels"] {
         let (fleet, redlock) = with_channels(channels, &[]).await;
         let release = fleet[0].release_command().await;
         fleet[0]

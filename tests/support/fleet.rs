@@ -144,11 +144,21 @@ impl Fleet {
             .arg(redquorum::core::helper_key(resource.as_bytes(), "queue"))
             .arg(0)
             .arg(-1);
+        // It reads a key of any type, and every ACL that can lock allows it.
+        let mut value = redis::cmd("EVAL");
+        value.arg("return tostring(redis.pcall('GET', KEYS[1]))");
+        value.arg(1).arg(resource);
         let mut waiting = BTreeSet::new();
         let are_queued = wait::until(limit, async || {
             waiting.clear();
             for server in &self.servers {
-                waiting.extend(inspect::ask::<Vec<String>>(&server.url(), &members).await);
+                let queued = inspect::ask::<Vec<String>>(&server.url(), &members).await;
+                // A holder that has queued stays first until it releases.
+                let token = inspect::ask::<String>(&server.url(), &value).await;
+                let is_holder =
+                    |process: &String| token.contains(process.trim_start_matches("redquorum:"));
+                let holders = usize::from(queued.first().is_some_and(is_holder));
+                waiting.extend(queued.into_iter().skip(holders));
             }
             waiting.len() == processes
         })

@@ -43,8 +43,8 @@ impl Builder {
     ///   such data.
     /// - A shorter string with an expiry may be another library's lock, so requests wait until the
     ///   key is gone. At the key of a job's marker, such a string gives `NotALock`.
-    /// - With other data at the key of a lock's queue, or at the key that reserves permits for a
-    ///   semaphore's waiters, locks still work. Waiters use another master's queue, or poll.
+    /// - With other data at the keys of a lock's queue, locks still work. Waiters use the other
+    ///   masters' queues, or poll.
     /// - With other data at the key of a fencing counter, that master grants no fenced lock
     ///   (`Fault::Counter`).
     /// - Keys of the form `{<name>}:since` hold a timestamp of 16 digits: the time since which the

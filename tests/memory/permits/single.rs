@@ -146,3 +146,41 @@ async fn permits_are_inspected_by_number() {
     assert_eq!(held, [permit.number()]);
     redlock.inspect_permits("gpu", 0).await.unwrap_err();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_task_whose_rivals_have_left_pays_two_commands_for_a_turn() {
+    let masters = masters::<3>();
+    delay(&masters, &[1; 3]);
+    let clients = [(); 3].map(|()| redlock(&masters));
+    let take_turns = async |client: &Redlock, turns: usize| {
+        for _ in 0..turns {
+            let permit = client.lock("gpu").one_of(1).await.unwrap();
+            sleep(ms(2)).await;
+            permit.release().await.unwrap();
+        }
+    };
+    futures::future::join_all(clients.iter().map(|client| take_turns(client, 10))).await;
+    for client in &clients {
+        take_turns(client, 20).await;
+        let before = executed(&masters)[0];
+        take_turns(client, 50).await;
+        assert_eq!(executed(&masters)[0] - before, 100);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_wait_for_a_saturated_semaphore_ends_in_time() {
+    for (permits, tasks) in [(2, 1), (16, 2), (64, 64)] {
+        let masters = masters::<3>();
+        let _held = all(&redlock(&masters), permits).await;
+        delay(&masters, &[5; 3]);
+        let client = redlock(&masters);
+        let began = Instant::now();
+        let waits = (0..tasks).map(|_| client.lock("gpu").one_of(permits).wait(ms(100)));
+        for result in futures::future::join_all(waits.map(IntoFuture::into_future)).await {
+            assert!(result.unwrap_err().is_busy());
+        }
+        // The last attempt may take a read and an acquisition.
+        assert!(began.elapsed() <= ms(130), "{:?}", began.elapsed());
+    }
+}

@@ -29,6 +29,22 @@ async fn p3_fair_requests_of_any_style_keep_their_order() {
     }
 }
 
+/// On paused time, their times of arrival are equal.
+#[tokio::test(start_paused = true)]
+async fn p3_fair_requests_that_arrive_at_the_same_instant_are_all_served() {
+    for (clients, requests) in [(2, 3), (3, 3), (2, 64)] {
+        let masters = masters::<1>();
+        let clients = Vec::from_iter((0..clients).map(|_| redlock(&masters)));
+        let turns = clients.iter().cycle().take(requests).map(async |client| {
+            let lock = client.lock(KEY).fair().await.unwrap();
+            lock.release().await.unwrap();
+        });
+        let began = Instant::now();
+        futures::future::join_all(turns).await;
+        assert!(began.elapsed() <= ms(10), "{:?}", began.elapsed());
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn read_locks_and_permits_refuse_to_be_fair() {
     let (masters, redlock) = masters_and_client::<1>();

@@ -93,7 +93,8 @@ async fn the_documented_line_is_enough_for_fair_requests() {
         let request = redlock(&server).lock("a").fair();
         tokio::spawn(async { request.await.unwrap().release().await.unwrap() })
     });
-    let queued = async || server.ask::<usize>("ZCARD {lock:a}:queue").await == 2;
+    // The holder has queued too, and stays first.
+    let queued = async || server.ask::<usize>("ZCARD {lock:a}:queue").await == 3;
     eventually("both queue", queued).await;
     held.release().await.unwrap();
     for waiter in waiters {

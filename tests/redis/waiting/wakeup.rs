@@ -79,7 +79,7 @@ async fn a_waiter_is_woken_when_masters_come_back() {
 }
 
 /// The holder was woken by this master, and won on the others: its `SET` never arrived here, and
-/// its release comes as a retry.
+/// its release comes as a retry, which leaves its entry. So it is called, and passes the call on.
 #[tokio::test]
 async fn a_retried_release_ends_the_turn_of_a_holder_that_has_no_key() {
     let fleet = Fleet::start(1).await;
@@ -87,7 +87,7 @@ async fn a_retried_release_ends_the_turn_of_a_holder_that_has_no_key() {
     let there = without_polls(&fleet).await;
     let other = multi_thread();
     let held = other.spawn(acquire(call(Plain, &here))).await.unwrap();
-    let _unblock = block_worker(&other).await;
+    let unblock = block_worker(&other).await;
     let waiter = spawn(call(Plain, &there));
     until_queued(&fleet, Plain, 1).await;
     let holder = &held.guards()[0].token()[..12];
@@ -95,6 +95,9 @@ async fn a_retried_release_ends_the_turn_of_a_holder_that_has_no_key() {
     fleet[0].run(&put_first).await;
     fleet[0].run("DEL Plain").await;
     drop(held);
+    let is_called = async || fleet[0].ask::<bool>("EXISTS {Plain}:queue:since").await;
+    eventually("the release has called the holder", is_called).await;
+    drop(unblock);
     waiter.await.unwrap();
     other.shutdown_background();
 }

@@ -1,6 +1,6 @@
 //! What a client does in a tie, around the core's `AcquireRound::reopen`.
 //!
-//! In the library, only the client that has the key on the queue master asks again, and only for a
+//! In the library, only the client that has the key on the tie-breaker asks again, and only for a
 //! short time. Here every client that has a grant may, whenever it likes.
 
 use redquorum::core::{AcquireRound, MasterSet, TieReply, Vote};

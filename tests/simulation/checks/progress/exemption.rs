@@ -88,9 +88,6 @@ exemptions! {
     DeadAfterSlowReplies,
     /// Connecting to the master takes the waiter more than a poll interval.
     SlowToConnect,
-    /// A later client can't reach a master that the waiter can, and so may not see the waiter's queue.
-    /// Or a waiting writer can't reach a master on which a later reader may look for it.
-    HiddenQueue,
 
     // `max_outage`
     /// The client was paused while its request waited.

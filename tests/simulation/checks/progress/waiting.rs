@@ -3,9 +3,8 @@
 //! While a quorum works, the following holds; `mod.rs` defines "works" and T.
 //!
 //! - A lock that has a waiter does not stay free for 2 s + 2 T.
-//! - A waiter is overtaken by at most 20 requests that came 2 s or more after it. This order needs
-//!   queues on masters that all clients reach. Loops of very short waits, or of cancelled read
-//!   locks, don't keep to the order.
+//! - A waiter is overtaken by at most 20 requests that came 2 s or more after it. Loops of very short
+//!   waits, or of cancelled read locks, don't keep to the order.
 //! - For one resource, a client sends a master at most 100 commands a second, plus 10 for each
 //!   request or grant. The extensions of each permit are counted separately. The releases that a
 //!   master missed in an outage are sent together, and count against the time of that outage.
@@ -21,7 +20,7 @@ use crate::engine::clock::{ms, now};
 use crate::engine::master::Master;
 use crate::engine::network::{Health, Packet};
 use crate::engine::world::World;
-use crate::workload::lock_spec::{Kind, LockSpec};
+use crate::workload::lock_spec::LockSpec;
 
 /// How long a lock may stay free beside a waiter, without timeouts: a lost notification costs a
 /// poll (S19), and so does a dead process at the head of the queue.
@@ -66,8 +65,6 @@ pub(crate) struct Waiter {
 }
 
 struct Overtaker {
-    client: usize,
-    kind: Kind,
     since: Duration,
     served: Duration,
 }
@@ -222,8 +219,6 @@ impl Waiter {
     fn overtaken_by(&self, world: &World, other: &Waiter) {
         let mut overtakers = self.overtakers.borrow_mut();
         overtakers.push(Overtaker {
-            client: other.client,
-            kind: other.spec.kind,
             since: other.since,
             served: now(),
         });
@@ -239,27 +234,12 @@ impl Waiter {
         }
     }
 
-    /// Whether this waiter could have had its place in the queue before the other came, and the
-    /// other could have seen that queue.
+    /// Whether this waiter could have had its place in the queue before the other came.
     fn was_ahead_of(&self, world: &World, other: &Overtaker, exempt: &Exemptions) -> bool {
         let from = other.since - LONGEST_IDLE;
         let to = other.served;
         let works = |master: &Master| self.can_use(world, master, from, to, exempt);
-        let is_cut_off = |client: usize, master: &Master| {
-            let view = world.view(client, self.spec.ttl);
-            let status = view.span(master, other.since, to).worst;
-            status.is_half_open && status.health == Health::Down
-        };
-        let reader_passes_writer = other.kind == Kind::Shared && self.spec.kind != Kind::Shared;
-        let is_hidden = |master: &Master| {
-            let is_unseen = if is_cut_off(other.client, master) {
-                works(master)
-            } else {
-                reader_passes_writer && is_cut_off(self.client, master)
-            };
-            exempt.excuse(Exemption::HiddenQueue, is_unseen)
-        };
-        world.quorum(works).is_some() && !world.masters.iter().any(is_hidden)
+        world.quorum(works).is_some()
     }
 
     fn breaks(&self, world: &World, why: &str) {

@@ -45,9 +45,7 @@ fn p3_fair_requests_of_any_style_keep_their_order() {
                 processes.push(connect(world).await);
                 delay_newest(world, ms(number % 3 * 5));
             }
-            // On several masters, a waiter without `fair` may find the lock free in a hand-over.
-            let unfair = if masters == 1 { 2 } else { 0 };
-            let unfair = join_all((0..unfair).map(|_| connect(world))).await;
+            let unfair = join_all((0..2).map(|_| connect(world))).await;
             let ledger = rush(seed, &processes, &unfair).await;
             assert_eq!(ledger.overtakings(), [""; 0]);
             sleep(SETTLE).await;

@@ -18,9 +18,10 @@ use crate::engine::harness::START;
 use crate::engine::network::Health;
 use crate::engine::world::World;
 
-/// A job or a ticket also waits for the hung master itself, which may have the only copy (S25, S26).
+/// A job or a ticket also waits for the hung master itself, which may have the only copy (S25, S26). A
+/// minimum hold beyond the TTL gives it 50 ms, because nobody repairs that key after the release.
 fn needs_only_a_quorum(kind: Kind) -> bool {
-    !kind.is_once() && kind != Resume
+    !kind.is_once() && kind != Resume && kind != Kind::MinHold
 }
 
 #[test]

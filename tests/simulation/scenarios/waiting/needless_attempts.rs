@@ -34,8 +34,7 @@ fn p3_a_waiter_is_idle_however_the_holder_came_by_the_lock() {
     });
 }
 
-/// Such a waiter joins the other masters too, and the ones that lack the key call the lock free.
-/// It should believe them once in a poll interval, and not again after each refusal.
+/// The masters that lack the key call the waiter, but are no quorum.
 #[test]
 fn p3_a_waiter_rarely_tries_behind_a_holder_that_wakes_nobody_and_has_only_a_quorum() {
     for masters in [3, 5] {
@@ -99,10 +98,9 @@ fn p3_waiters_behind_such_a_holder_do_not_keep_waking_each_other() {
     }
 }
 
-/// The queue's master keeps calling the lock free, and each attempt runs a whole tie-break. The check
-/// of P3 counts the commands for `r0`.
+/// One master keeps calling the lock free. The check of P3 counts the commands for `r0`.
 #[test]
-fn p3_waiters_keep_to_the_limit_on_commands_behind_a_holder_that_lacks_the_queues_master() {
+fn p3_waiters_keep_to_the_limit_on_commands_behind_a_holder_that_lacks_one_master() {
     enum Request {
         Fair,
         Reader,

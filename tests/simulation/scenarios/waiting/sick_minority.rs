@@ -58,11 +58,10 @@ fn p3_two_masters_that_refuse_writes_or_stall_starve_nobody() {
 }
 
 #[test]
-fn p3_a_dead_clients_key_on_the_queues_master_starves_nobody() {
+fn p3_a_dead_clients_key_on_one_master_starves_nobody() {
     assert_nobody_starves(|load| beside(load, &[Sickness::Leftover]));
 }
 
-/// New clients take the master for a distant one and queue there, while the others have left it.
 #[test]
 fn p3_clients_that_have_never_known_a_slow_master_healthy_are_not_starved() {
     assert_nobody_starves(|load| Plan {
@@ -71,7 +70,6 @@ fn p3_clients_that_have_never_known_a_slow_master_healthy_are_not_starved() {
     });
 }
 
-/// Only the first in the slow queue misses turns, while the others' queue moves 100 times a second.
 #[test]
 fn p3_many_new_clients_of_a_slow_master_are_not_overtaken_and_keep_the_lock_busy() {
     use Load::*;
@@ -101,23 +99,20 @@ pub(super) fn crowd_beside(load: Load, sicknesses: &[Sickness]) -> Plan {
     }
 }
 
-/// Their second queue is on the master that becomes slow next, and the others leave it.
 #[test]
-fn p3_new_clients_of_a_slow_master_notice_a_second_one() {
+fn p3_new_clients_of_a_slow_master_are_not_starved_by_a_second_one() {
     for (load, delay, seed) in [(Load::Plain, 200, 1), (Load::PartlyFair, 200, 0)] {
         run_with_seed(seed, &crowd_beside(load, &[Sickness::Slow(ms(delay)); 2]));
     }
 }
 
-/// It is woken before any of its joins is overdue, so only its releases can show that.
 #[test]
-fn p3_a_client_that_keeps_losing_races_notices_a_second_slow_master() {
+fn p3_a_client_that_keeps_losing_races_is_not_starved_by_a_second_slow_master() {
     for (load, seed) in [(Load::Plain, 2), (Load::Fenced, 4), (Load::MinHold, 4)] {
         run_with_seed(seed, &crowd_beside(load, &[Sickness::Slow(ms(290)); 2]));
     }
 }
 
-/// The others move on to a third queue while a fair request awaits the first master's reply.
 #[test]
 fn p3_fair_requests_are_not_overtaken_when_a_second_master_becomes_slow() {
     for (delay, seed) in [(290, 0), (290, 2), (290, 3), (500, 0)] {
@@ -141,13 +136,12 @@ fn p3_a_writer_that_is_woken_during_each_attempt_still_joins_the_queues() {
 }
 
 #[test]
-fn p3_a_task_that_has_waited_behind_others_joins_the_second_queue_at_once() {
+fn p3_a_task_that_has_waited_behind_others_is_not_starved_beside_a_slow_master() {
     for (load, seed) in [(Load::MinHold, 2), (Load::ReadWrite, 0)] {
         run_with_seed(seed, &crowd_beside(load, &[Sickness::Slow(ms(290)); 2]));
     }
 }
 
-/// The others don't wait for so long in the second queue while the slow master confirms a turn.
 #[test]
 fn p3_fair_requests_beside_a_very_slow_master_are_not_overtaken_by_others() {
     for (delay, seed) in [(400, 0), (500, 1)] {
@@ -162,7 +156,6 @@ fn p3_fair_requests_of_old_and_new_clients_of_a_slow_master_keep_their_order() {
     run(&crowd_beside(Load::FairMinHold, &[Sickness::Slow(ms(250))]));
 }
 
-/// When its turn comes in the second queue, it would give way to those in the slow one.
 #[test]
 fn p3_a_new_reader_of_a_slow_master_is_not_overtaken() {
     let plan = crowd_beside(Load::ReadWrite, &[Sickness::Slow(ms(290))]);
@@ -178,9 +171,8 @@ fn p3_new_readers_of_a_slow_master_do_not_starve_a_writer() {
     }
 }
 
-/// No distance explains such a round trip, so new clients leave that master as the others have.
 #[test]
-fn p3_new_clients_of_a_very_slow_master_queue_with_the_others() {
+fn p3_new_clients_of_a_very_slow_master_are_served_like_the_others() {
     for (load, delay) in [(Load::Plain, 400), (Load::OneOf, 400), (Load::LockAll, 490)] {
         let plan = Plan {
             clients: 4,
@@ -205,7 +197,6 @@ fn p3_the_tasks_of_new_clients_of_a_slow_master_do_not_keep_splitting_the_votes(
     }
 }
 
-/// If the others avoided that master, the client beside it would queue alone.
 #[test]
 fn p3_a_client_beside_a_distant_master_waits_no_longer_than_a_round_of_turns() {
     for far in 0..3 {
@@ -253,7 +244,7 @@ fn p3_a_process_that_reads_and_writes_in_turn_does_not_keep_the_lock() {
 
 /// The reply that says that the release has woken another process comes after the next request.
 #[test]
-fn p3_a_process_with_long_sections_does_not_keep_a_lock_whose_queue_is_on_a_slow_master() {
+fn p3_a_process_with_long_sections_does_not_keep_the_lock_beside_a_slow_master() {
     let plan = Plan {
         clients: 2,
         section: ms(150),
