@@ -118,7 +118,8 @@ impl Heard {
         }
 
         // Each master has said when the waiter may be due without a message. A quorum must agree, so a
-        // key that stays or expires on a minority changes nothing.
+        // key that stays or expires on a minority changes nothing. For example, three masters that say
+        // 20 ms, 700 ms and 1 s make it sleep for 700 ms.
         let due_or_absent = self.select(|advice| !matches!(advice, Some(Advice::Wait { .. })));
         let is_stuck = self.is_quorum(due_or_absent);
         let wait_for = |(master, advice): (usize, &Option<Advice>)| match (*advice)? {
@@ -161,7 +162,8 @@ impl Heard {
     /// The permits to try: first this waiter's, and then those that a quorum has named as spare.
     ///
     /// Masters that see two releases in different orders call a waiter for different permits. No master
-    /// gives two waiters the same, so all follow the last master in the list, unless its call is old.
+    /// gives two waiters the same, so each follows the last master in the list that has lately called it.
+    /// Waiters that have heard different masters may still collide, and the loser joins again.
     pub(super) fn permits(&self) -> Vec<u16> {
         let newest = self.calls.iter().map(|call| call.age).min();
         let is_recent = |call: &&Call| Some(call.age.saturating_sub(SCHEDULING_DELAY)) <= newest;

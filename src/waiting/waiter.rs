@@ -150,6 +150,7 @@ impl<'a> Waiter<'a> {
             // 3. Sleep until a quorum has called, or it is time to join again.
             match self.await_calls(place, &mut replies, polls).await {
                 Outcome::Called(callers) => {
+                    // If the attempt succeeds, nobody reads this count again.
                     self.futile_calls += 1;
                     // The first attempt ends at any split vote, which a race is likely to explain. Later
                     // ones wait for each master that has called, however slow it is.

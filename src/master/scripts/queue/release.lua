@@ -4,6 +4,7 @@
 -- those of its semaphore. ARGV[1]: the token; ARGV[2]: the process.
 -- Returns 0: not the holder's, 1: deleted, 2: deleted, and another process is due.
 local key, process = KEYS[1], ARGV[2]
+-- false: there is no key. nil: it is no string, so it may be a read lock.
 local token = call_typed('GET', key)
 local is_own, has_no_lock = token == ARGV[1], not string.find(ARGV[1], '[^0]')
 

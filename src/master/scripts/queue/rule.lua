@@ -4,13 +4,15 @@
 -- client sets, so all masters have one order. It is odd for a reader.
 --
 -- While a key is free, the earliest processes are *due*: one for each free key, or all readers ahead
--- of the first writer. Each is *called* once, by the message `free:<key>`. A process that ignores its
--- call for REACTION_TIME gets a *reminder*, which asks it to join again. If it ignores that for as
--- long, it is dropped. Two steps are needed because a stall of this server makes every call look
--- ignored. Dropping is harmless: a live process comes back with its old time of arrival.
+-- of the first writer. Each is *called* by the message `free:<key>`. A process that ignores its call
+-- for REACTION_TIME gets a *reminder*, which asks it to join again. If it ignores that for as long,
+-- it is dropped. Two steps are needed because a stall of this server makes every call look ignored.
+-- Dropping is harmless: a live process comes back with its old time of arrival. A master has no
+-- timer, so all this happens only when some process joins or releases.
 --
--- The *calls* are a second sorted set, with the processes that have not joined since they were called
--- or reminded. A score is 2048 * that time in milliseconds + 1024 for a reminder + the key's number.
+-- The *calls* are a second sorted set, with the processes that were called, reminded, or told by the
+-- reply to their join that they are due. A join deletes the earlier record of that process. A score is
+-- 2048 * that time in milliseconds + 1024 for a reminder + the key's number.
 --
 -- join.lua, release.lua and shared/release.lua use these functions. master/memory/queue.rs follows
 -- the same rule.
@@ -141,8 +143,13 @@ local function call_due(room, queued, caller)
     local earlier = calls[member]
     local is_news = not earlier or not earlier.is_reminder and earlier.number ~= number
     local left = earlier and earlier.time + REACTION_TIME - now or REACTION_TIME
-    local is_dropped = left <= 0 and earlier.is_reminder
-    if (is_news and not is_silent or is_dropped or room.is_released) and not tell(member, 'free:', room.keys[number]) or is_dropped then
+    if left <= 0 and earlier.is_reminder then
+      -- If it was only frozen, this message makes it try when it wakes up, and then join again.
+      tell(member, 'free:', room.keys[number])
+      return false
+    end
+    local must_tell = is_news and not is_silent or room.is_released
+    if must_tell and not tell(member, 'free:', room.keys[number]) then
       return false
     elseif left <= 0 then
       return remind(member, number)
@@ -154,6 +161,7 @@ local function call_due(room, queued, caller)
   end
 
   while process do
+    -- `is_reader` is nil for a semaphore, and `number` is the key for this process, if there is one.
     local earlier, is_reader = calls[process], readers and score % 2 == 1
     local can_share = is_reader and readers > 0 and readers < MOST_READERS
     local number = earlier and is_free[earlier.number] and earlier.number or pick() or can_share and 0
