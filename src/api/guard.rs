@@ -460,6 +460,14 @@ impl Guard {
         (result, lease_was_over || is_gone)
     }
 
+    /// Releases a lock of the library's own, without waiting for a slow minority. The round logs its
+    /// verdict, and a master that misses the release is sent it again.
+    pub(crate) async fn release_on_quorum(mut self) {
+        let mut release = self.lease.release();
+        self.is_released = true;
+        release.verdict().await;
+    }
+
     pub(crate) fn lease_state(&self) -> &Arc<LeaseState> {
         &self.lease
     }

@@ -31,7 +31,6 @@ use crate::kinds::exclusive::Exclusive;
 use crate::kinds::permit::Semaphore;
 use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::lease::{LeaseState, monitor};
-use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::waiting::progress::WaitProgress;
 use crate::waiting::{self, Contender, Failure, Trigger, explain_refusal};
@@ -265,13 +264,7 @@ impl<'a> PermitCollector<'a> {
             .iter()
             .map(|lease| lease.spare_validity() / 2)
             .fold(self.round_timeout(progress), Duration::min);
-        if let Ok((Err(error), _)) = timeout(limit, turnstile.release_on_masters()).await {
-            log!(
-                DEBUG,
-                error = text(error),
-                "the release of a semaphore's turnstile"
-            );
-        }
+        let _ = timeout(limit, turnstile.release_on_quorum()).await;
         let guards = mem::take(&mut *lock(&held));
         if let Some(error) = guards
             .iter()

@@ -223,10 +223,8 @@ impl Release {
         self.state.update(&self.replies)
     }
 
-    /// Waits for the verdict, up to the long timeout. Slower masters that may have the key then get
-    /// as much time again as the verdict took, but only until the short timeout has passed.
-    pub(crate) async fn confirm(&mut self) -> ReleaseVerdict {
-        let started = Instant::now();
+    /// Waits for the verdict, up to the long timeout.
+    pub(crate) async fn verdict(&mut self) -> ReleaseVerdict {
         let masters = self.replies.masters();
         let limit = masters.long_timeout(self.state.pending.key_life.as_duration());
         let quorum = masters.settings.quorum;
@@ -242,6 +240,14 @@ impl Release {
         {
             self.replies.next_or_time_out(limit).await;
         }
+        verdict
+    }
+
+    /// Waits for the verdict. Slower masters that may have the key then get as much time again as the
+    /// verdict took, but only until the short timeout has passed.
+    pub(crate) async fn confirm(&mut self) -> ReleaseVerdict {
+        let started = Instant::now();
+        let verdict = self.verdict().await;
         let unconfirmed = self.pending().unconfirmed();
         if !unconfirmed.is_empty() {
             let taken = started.elapsed();

@@ -79,8 +79,7 @@ fn p3_a_distant_client_gets_a_permit_of_a_large_semaphore_for_each_round_trip() 
         (2, 80, 0),
         (2, 120, 1),
         (2, 120, 3),
-        (0, 200, 0),
-        (2, 200, 0),
+        (0, 120, 0),
     ] {
         let plan = Plan {
             layout: Layout::Outpost(outpost),
