@@ -51,11 +51,11 @@ local function read_permits()
   return not life or life == -2 or life >= 0 and type(value) == 'string' and #value <= LONGEST_VALUE
 end
 
--- The next process besides the caller, if it is ahead of the caller.
+-- The next process besides the caller, if it is ahead of the caller, and its score.
 local function next_ahead(queued)
   for member, score in queued do
     if member ~= process then
-      return (score < arrival or score == arrival and member < process) and member or nil
+      return (score < arrival or score == arrival and member < process) and member or nil, score
     end
   end
 end
@@ -106,6 +106,17 @@ end
 -- This is the first write, so a server that is out of memory refuses it, as it would the attempt.
 redis.call('ZADD', room.queue, ARGV[2], process)
 redis.call('PEXPIRE', room.queue, QUEUE_TTL)
+if wanted == 0 and left == -2 then
+  -- A shortcut for the usual case: an earlier writer has just been called, and nobody else.
+  local first, score = next_ahead(queued)
+  local called = first and score % 2 == 0 and call_typed('ZRANGE', room.calls, '0', '1')
+  if called and called[1] == first and not called[2] then
+    local time_to_react = redis.call('PTTL', room.calls) - QUEUE_TTL + REACTION_TIME
+    if time_to_react > 0 then
+      return {BEHIND, time_to_react}
+    end
+  end
+end
 call_typed('ZREM', room.calls, process)
 if token then
   return advise_on_lock(queued)

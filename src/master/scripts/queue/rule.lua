@@ -54,6 +54,15 @@ local function tell(process, word, key)
   return redis.call('PUBLISH', process, word .. key) > 0
 end
 
+local function milliseconds_now()
+  local time = redis.call('TIME')
+  return time[1] * 1000 + math.floor(time[2] / 1000)
+end
+
+local function record_call(calls, process, since, number)
+  redis.call('ZADD', calls, string.format('%.0f', 2048 * since + number), process)
+end
+
 -- A queue's calls by process, or nil for an application's key.
 local function read_calls(key, now)
   local stored, calls, abandoned = members(key), {}, {}
@@ -118,8 +127,7 @@ local function call_due(room, queued, caller)
   if not process then
     return result
   end
-  local time = redis.call('TIME')
-  local now = time[1] * 1000 + math.floor(time[2] / 1000)
+  local now = milliseconds_now()
   local calls = read_calls(room.calls, now)
   if not calls then
     return nil
@@ -128,7 +136,7 @@ local function call_due(room, queued, caller)
   local readers, has_recorded, has_reminded = room.readers, false, false
 
   local function record(member, since, number)
-    redis.call('ZADD', room.calls, string.format('%.0f', 2048 * since + number), member)
+    record_call(room.calls, member, since, number)
     has_recorded = true
   end
 
@@ -221,6 +229,17 @@ end
 -- Calls whoever is due now that this key is free. `readers` is as in a room. Returns whether that is
 -- a process other than `releaser`.
 local function call_next(queue, calls, key, number, readers, is_released, releaser)
+  local first, score = head(queue)
+  if not first then
+    return false
+  end
+  -- A shortcut for the usual case: one process is due, and nobody has been called.
+  local is_only_one_due = not readers or readers == 0 and score % 2 == 0
+  if is_only_one_due and redis.call('PTTL', calls) == -2 and tell(first, 'free:', key) then
+    record_call(calls, first, milliseconds_now(), number)
+    redis.call('PEXPIRE', calls, QUEUE_TTL)
+    return first ~= releaser
+  end
   local queued = members(queue)
   local free = readers == 1 and {} or {number}
   local room = {queue = queue, calls = calls, keys = {[number] = key}, free = free, readers = readers, is_released = is_released}
