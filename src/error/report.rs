@@ -58,8 +58,9 @@ pub struct RoundReport {
     pub(crate) is_outdated: bool,
     /// The votes were split, and the round did not wait for the slowest masters.
     pub(crate) is_cut_short: bool,
-    /// A hash of the token of a refused attempt.
-    pub(crate) token_hash: u64,
+    /// A hash of the token of a refused attempt. It is short, so that `LockError` stays below the size
+    /// at which clippy warns every caller.
+    pub(crate) token_hash: u32,
     /// Why a lock was not held at its release. It is here because `ReleaseError::NotHeld` can't get
     /// another field.
     pub(crate) lease_end: Option<LeaseEnd>,

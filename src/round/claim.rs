@@ -256,7 +256,7 @@ impl Claim {
     ) -> LockError {
         let mut sent = self.sent();
         sent.record.record_refusal(refusal);
-        report.token_hash = fnv1a(self.token.as_str().as_bytes());
+        report.token_hash = fnv1a(self.token.as_str().as_bytes()) as u32;
         sent.takes.error(refusal, report, resource, terms)
     }
 

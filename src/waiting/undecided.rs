@@ -177,7 +177,7 @@ async fn watch_rivals(
         voting_on: Some(target.terms.ttl()),
         timeout: limit,
     };
-    let mut seen_in_every_read: Option<BTreeSet<u64>> = None;
+    let mut seen_in_every_read: Option<BTreeSet<u32>> = None;
     loop {
         // A silent master is not read, even if it answers again during the read.
         let skips_a_master = has_briefly_silent_master(masters, limit);
@@ -223,8 +223,8 @@ fn has_briefly_silent_master(masters: &Masters, limit: Duration) -> bool {
 /// The hashes of the tokens that are on some masters, but on too few to hold the lock. `None` if
 /// every key has a holder. The request's `own` token is ignored, because the read may overtake the
 /// release of that token.
-fn rival_tokens(reading: &Reading<'_>, own: u64) -> Option<BTreeSet<u64>> {
-    let hash = |copies: &Copies<'_>| fnv1a(copies.token.as_bytes());
+fn rival_tokens(reading: &Reading<'_>, own: u32) -> Option<BTreeSet<u32>> {
+    let hash = |copies: &Copies<'_>| fnv1a(copies.token.as_bytes()) as u32;
     let is_held = |view: &View<'_>| {
         view.verdict() == read::Verdict::Data || view.holders().any(|holder| hash(holder) != own)
     };
@@ -234,7 +234,7 @@ fn rival_tokens(reading: &Reading<'_>, own: u64) -> Option<BTreeSet<u64>> {
         .faults
         .iter()
         .filter(|(_, fault)| fault.is_permanent());
-    let unreadable = unreadable.map(|(master, _)| *master as u64);
+    let unreadable = unreadable.map(|(master, _)| *master as u32);
     let tokens = open
         .iter()
         .flat_map(|view| &view.tokens)
