@@ -190,10 +190,8 @@ impl Request {
     ///
     /// A task that misses its turn waits for a whole further section.
     ///
-    /// In the repository's benchmark `contention`, with 2 to 100 permits, a permit is in use 0.97
-    /// to 1.01 times as much as a plain lock, and takes 0.68 to 1.8 times as many commands. When
-    /// 100 permits are released at once, the longest wait is up to three times that of strict
-    /// arrival order.
+    /// While all permits are taken, a process gets about one permit for each round trip to a quorum. That
+    /// limits a process that has many waiting tasks and is far from the masters.
     #[doc(alias = "semaphore")]
     pub fn one_of(self, permits: usize) -> Request<OneOf> {
         self.with_kind(OneOf { permits })
