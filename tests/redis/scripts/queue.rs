@@ -34,6 +34,10 @@ async fn eval<T: redis::FromRedisValue>(
           if name == 'TIME' then return {{1800000000, {millis} * 1000}} end
           local reply = server.call(name, key, ...)
           if name == 'PTTL' and string.find(tostring(server.pcall('GET', key)), 'kept$') then return 900 end
+          if name == 'PEXPIRE' then server.call('HSET', 'ends', key, {millis} + ...) end
+          if name == 'PTTL' and reply >= 0 and string.find(key, ':since$') then
+            return server.call('HGET', 'ends', key) - {millis}
+          end
           return reply
         end}}
         {script}"
