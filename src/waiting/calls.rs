@@ -86,13 +86,8 @@ impl Heard {
             }
             match &mut advice {
                 Advice::Due(free) => call = call.or(Some((free.first(), reply_age))),
-                Advice::Wait { position, millis } => {
-                    // An attempt should arrive as a minimum hold ends. An eighth is left for jitter.
-                    let travel = match position {
-                        Position::HoldEnds => replied.since(replies.started()) * 7 / 8,
-                        _ => Duration::ZERO,
-                    };
-                    *millis = millis.saturating_sub((reply_age + travel).as_millis() as u32);
+                Advice::Wait { millis, .. } => {
+                    *millis = millis.saturating_sub(reply_age.as_millis() as u32);
                 }
             }
             heard.advice.push(Some(advice));

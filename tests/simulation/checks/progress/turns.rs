@@ -93,7 +93,8 @@ impl Turns {
             "--- c{client} is served, and asked at {asked:?}"
         ));
         // A semaphore goes on granting its other permits while the waiter's join, call and attempt travel.
-        let travel = 2 * self.far * u32::from(self.has_permits);
+        // They travel twice if the masters have promised its permit to different processes.
+        let travel = 4 * self.far * u32::from(self.has_permits);
         for other in requests.iter_mut().filter(|other| other.is_waiting()) {
             let is_first = other.first_since.is_some_and(|at| at + travel <= now());
             other.overtakers += usize::from(is_first && other.asked + LONGEST_IDLE <= asked);

@@ -75,7 +75,13 @@ fn p3_a_master_that_is_slow_for_one_client_starves_nobody_of_permits() {
 /// A process gets one permit for each call, so the tasks of a distant one wait for a round trip each.
 #[test]
 fn p3_a_distant_client_gets_a_permit_of_a_large_semaphore_for_each_round_trip() {
-    for (outpost, far, seed) in [(2, 80, 0), (2, 120, 1), (2, 120, 3), (0, 120, 0)] {
+    for (outpost, far, seed) in [
+        (2, 80, 0),
+        (2, 120, 1),
+        (2, 120, 3),
+        (2, 200, 0),
+        (0, 200, 0),
+    ] {
         let plan = Plan {
             layout: Layout::Outpost(outpost),
             far: ms(far),
