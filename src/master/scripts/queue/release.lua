@@ -22,7 +22,11 @@ local function pass_on(queue, calls, number, readers)
 end
 
 -- The queues come first: if the ACL forbids them, the plain release that follows still finds the key.
-remove(KEYS[2], KEYS[3], process)
+-- A repeated release names no process. It must not write, or a master that refuses writes would
+-- reject it until the lock's TTL has passed.
+if process ~= 'redquorum:000000000000' then
+  remove(KEYS[2], KEYS[3], process)
+end
 local is_another_due = pass_on(KEYS[2], KEYS[3], 0, 0)
 if KEYS[4] then
   -- The holder of a permit has left the semaphore's queue, and may have joined for another task.

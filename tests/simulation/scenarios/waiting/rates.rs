@@ -57,6 +57,18 @@ fn p3_every_kind_keeps_its_rate_beside_a_sick_minority() {
     }
 }
 
+/// The check of P3 counts the commands. Releases that this master rejected would be repeated.
+#[test]
+fn p3_releases_do_not_pile_up_for_a_master_that_refuses_writes() {
+    let plan = Plan {
+        clients: 3,
+        section: ms(150),
+        pause: ms(20),
+        ..beside(Load::SomeOf, &[Sickness::NoReplicas, Hung])
+    };
+    run_with_seed(261, &plan);
+}
+
 #[test]
 fn p3_two_masters_that_have_become_much_slower_cost_no_turns() {
     for (clients, tasks, section) in [(2, 3, 5), (4, 1, 10), (8, 1, 50)] {
