@@ -59,7 +59,7 @@ impl OutageLimit {
         }
     }
 
-    fn is_limited(self) -> bool {
+    pub(super) fn is_limited(self) -> bool {
         self.max_outage.is_some()
     }
 

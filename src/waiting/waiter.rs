@@ -301,7 +301,12 @@ impl<'a> Waiter<'a> {
         let left = self.progress.left();
         place.take_if(|_| left.is_zero());
         let shortest = masters.short_timeout().max(WAKE_REACTION);
-        let limit = left.min(JOIN_TIMEOUT).max(shortest);
+        // The time of an outage is only counted once an attempt or a read has failed.
+        let limit = if self.progress.outage().is_limited() {
+            shortest
+        } else {
+            left.min(JOIN_TIMEOUT).max(shortest)
+        };
         let is_first = await_quorum(&mut replies, limit, |advice| !advice.is_behind()).await;
         let has_rival = |master| replies.advice(master).is_some_and(Advice::is_behind);
         let is_unknown = !replies.timed_out().is_empty();

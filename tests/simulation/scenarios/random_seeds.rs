@@ -304,7 +304,10 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     // An extension follows the release that keeps a reader's share, and a lock stays reserved for
     // long after the faults.
     let reserved_times = [1448, 1092];
+    // An outage begins while a request with a `max_outage` asks whether others are ahead.
+    let unanswered_joins = [394, 857];
     let seeds = (0..150)
+        .chain(unanswered_joins)
         .chain(reserved_times)
         .chain(sick_minorities)
         .chain(lost_commits)
