@@ -135,17 +135,18 @@ async fn start_session(
     confirmed_at: Option<Moment>,
 ) -> RedisResult<Session> {
     let began = Instant::now();
-    let asked = link.master_info.eligibility.clock.now();
+    let clock = link.master_info.eligibility.clock;
+    let asked = clock.now();
     let prefix = &link.master_info.eligibility.key_prefix;
     let introduction = async {
         tokio::try_join!(
             connection.ask_optional(cmd("CLIENT").arg("ID").take()),
-            Info::ask(&connection),
+            async { Ok((Info::ask(&connection).await?, clock.now())) },
             probe_features(link, &connection),
             LedgerFacts::default().read(&connection, &link.master_info.eligibility),
         )
     };
-    let (client_id, info, mut found, mut facts) = dial.step(introduction).await?;
+    let (client_id, (info, answered), mut found, mut facts) = dial.step(introduction).await?;
     let first_trip = began.elapsed();
     let substitutes = find_substitutes(&connection, prefix, &found.refused);
     connection.substitutes = dial.step(substitutes).await?;
@@ -154,7 +155,7 @@ async fn start_session(
     }
     connection.may_read_config = !found.optional.contains_key(CONFIG_GET);
 
-    let run_id = info.run_id.clone();
+    let (run_id, time) = (info.run_id.clone(), info.time);
     let lost = link.last_connection();
     let address = dial.endpoint.name_in_redirects();
     facts.runs_scripts = found.capabilities.runs_scripts();
@@ -168,6 +169,7 @@ async fn start_session(
         )
     };
     let (second_trip, mut status, (), native_compare) = dial.step(admission).await?;
+    status.record_clock(time, asked, answered);
     found.capabilities.native_compare = native_compare;
     let id = match (run_id.clone(), client_id) {
         (Some(run_id), Some(Value::Int(client_id))) => Some(ConnectionId { run_id, client_id }),

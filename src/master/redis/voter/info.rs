@@ -44,7 +44,7 @@ pub(crate) struct Info {
     /// `None` if the uptime is missing or implausible, or may be that of a proxy.
     pub(super) uptime: Option<Duration>,
     /// The server's clock, as Unix time.
-    pub(super) time: Option<Duration>,
+    pub(crate) time: Option<Duration>,
     /// The server is loading its data, and refuses most commands until it is done.
     pub(super) is_loading: bool,
     pub(super) is_replica: bool,

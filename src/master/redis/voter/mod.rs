@@ -113,6 +113,16 @@ pub(crate) struct ServerStatus {
     hazard: Option<Fault>,
 }
 
+impl ServerStatus {
+    /// Records the server's time. Waiters take it for the time halfway between the two moments, so
+    /// these must span only the command that returned it.
+    pub(crate) fn record_clock(&self, time: Option<Duration>, asked: Moment, answered: Moment) {
+        if let Some(time) = time {
+            lock(&self.clock).record(time, Some(asked), answered);
+        }
+    }
+}
+
 impl MasterInfo {
     pub(crate) fn new(eligibility: Eligibility, master_index: usize, route: Route) -> Self {
         let master_info = Self {
@@ -207,7 +217,6 @@ impl MasterInfo {
         // The stamp is an earlier reading of the server's clock, made by the client that stored it.
         self.record_time(&server, stamp.map(|stamp| stamp.first), None);
         self.record_time(&server, server.time, Some(asked));
-        self.record_clock(&status, server.time, asked);
         if let Some(server_term) = proof.and_then(|since| self.continue_term(&server, since)) {
             status.server_term = server_term;
         }
@@ -236,7 +245,7 @@ impl MasterInfo {
         let (asked, counted) = (self.eligibility.clock.now(), Instant::now());
         let info = Info::ask(connection).await?;
         self.record_time(&info.replication(), info.time, Some(asked));
-        self.record_clock(status, info.time, asked);
+        status.record_clock(info.time, asked, self.eligibility.clock.now());
         if info.generation() == status.generation {
             let took = self.eligibility.clock.now().since(asked);
             let replicas = Replicas::of(&info, took);
@@ -259,13 +268,6 @@ impl MasterInfo {
                 .ledger
                 .is_unchanged(connection, &self.eligibility)
                 .await?)
-    }
-
-    /// Records the server's time, if a command that was sent at `asked` has just returned it.
-    fn record_clock(&self, status: &ServerStatus, time: Option<Duration>, asked: Moment) {
-        if let Some(time) = time {
-            lock(&status.clock).record(time, Some(asked), self.eligibility.clock.now());
-        }
     }
 
     /// Retries storing the stamp that dates the server. Returns whether the stamp exists now.
