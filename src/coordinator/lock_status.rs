@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::settings::timing::POLL_INTERVAL;
+use crate::settings::timing::{POLL_INTERVAL, WAKE_REACTION};
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LockStatus {
@@ -64,13 +64,13 @@ impl LockStatus {
 
     /// Decides whether a task that began to wait at `since` must make an attempt, to check for an
     /// outage. Returns `None` if it must do so now, and otherwise when to ask again. After one poll
-    /// interval without a reply from a quorum, the first task to ask is chosen. After two
-    /// intervals, every task checks.
+    /// interval without a reply from a quorum, the first task to ask is chosen. Within two
+    /// intervals every task makes its attempt, also a fair one, which first asks whether others are ahead.
     pub(super) fn schedule_outage_check(&mut self, since: Instant) -> Option<Instant> {
         let now = Instant::now();
         let known = self.quorum_at.unwrap_or(since).max(since);
         let one_checks_at = known + POLL_INTERVAL;
-        let all_check_at = known + 2 * POLL_INTERVAL;
+        let all_check_at = known + 2 * POLL_INTERVAL - WAKE_REACTION;
         if self.lacks_quorum || all_check_at <= now {
             None
         } else if now < one_checks_at {

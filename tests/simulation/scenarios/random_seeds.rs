@@ -305,9 +305,12 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     // long after the faults.
     let reserved_times = [1448, 1092];
     // An outage begins while a request with a `max_outage` asks whether others are ahead.
-    let unanswered_joins = [394, 857];
+    let unanswered_joins = [394, 802, 857];
+    // A distant client makes a fair request soon after its handshake, in which it read the masters' clocks.
+    let first_clock_readings = [773];
     let seeds = (0..150)
         .chain(unanswered_joins)
+        .chain(first_clock_readings)
         .chain(reserved_times)
         .chain(sick_minorities)
         .chain(lost_commits)
