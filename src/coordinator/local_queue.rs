@@ -5,22 +5,23 @@
 //!
 //! A task that gets an exclusive lock goes through these transitions: [`enter`](LocalQueue::enter),
 //! [`take_turn`](LocalQueue::take_turn), [`become_holder`](LocalQueue::become_holder),
-//! [`choose_successor`](LocalQueue::choose_successor) and [`leave`](LocalQueue::leave).
+//! [`choose_successor`](LocalQueue::choose_successor) and [`leave`](LocalQueue::leave). Those that the
+//! masters' messages cause are in `local_queue/messages.rs`.
 
+mod messages;
+mod task;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub(crate) use self::messages::Calls;
+pub(crate) use self::task::{Access, Task};
 use super::lock_status::{LockStatus, RefusalKind};
-use crate::format::permits;
-use crate::format::token::ClientName;
 use crate::settings::timing::{JOIN_TIMEOUT, LONGEST_LOCAL_STREAK, POLL_INTERVAL, WAKE_REACTION};
 
 /// The tasks of this process that want one lock. The queue exists while one of them wants the lock
@@ -63,39 +64,6 @@ pub(crate) struct LocalQueue {
     status: LockStatus,
 }
 
-/// One request in a local queue.
-#[derive(Clone)]
-pub(crate) struct Task {
-    /// The task's arrival number. Lower numbers are served first.
-    pub(crate) arrival: u64,
-    pub(crate) wake_up: Arc<Notify>,
-    /// Identifies the connections that the task uses. Each runtime has its own.
-    pub(crate) client: ClientName,
-    pub(crate) access: Access,
-}
-
-/// How many requests can hold a lock at a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
-    Exclusive,
-    Shared,
-    /// One permit of a semaphore that has this many.
-    OneOf(u16),
-}
-
-impl Access {
-    /// The keys that waiters in the queue for `key` can acquire: the key itself, or each permit of
-    /// the semaphore.
-    pub(crate) fn keys(self, key: &Arc<[u8]>) -> Vec<Arc<[u8]>> {
-        match self {
-            Self::OneOf(count) => (0..count)
-                .map(|number| permits::permit(key, number))
-                .collect(),
-            Self::Exclusive | Self::Shared => vec![key.clone()],
-        }
-    }
-}
-
 /// Why a task's wait in the local queue has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Turn {
@@ -118,34 +86,6 @@ enum HeadState {
     Joined,
     /// No master will call it: there is no quorum, or none that keeps a queue for this client.
     BackingOff,
-}
-
-/// The masters' messages since the head's last join.
-#[derive(Clone, Default)]
-pub(crate) struct Calls {
-    /// The latest call of each master, oldest first.
-    pub(crate) latest: Vec<Call>,
-    /// The head must join again, because it may have lost its place or be about to.
-    pub(crate) must_join: bool,
-}
-
-/// One master's message that it is this process's turn.
-#[derive(Clone, Copy)]
-pub(crate) struct Call {
-    pub(crate) master: usize,
-    /// The number of the permit, or 0 for a lock.
-    pub(crate) number: u16,
-    pub(crate) arrived: Instant,
-}
-
-impl Call {
-    fn new((master, number): (usize, u16)) -> Self {
-        Self {
-            master,
-            number,
-            arrived: Instant::now(),
-        }
-    }
 }
 
 /// Who tries next when a lock is released.
@@ -292,24 +232,6 @@ impl LocalQueue {
         self.debug_assert_invariants();
     }
 
-    /// Records the `permits` for this process's tasks to try, and what each master has `promised` it.
-    pub(crate) fn accept(
-        &mut self,
-        permits: Vec<u16>,
-        promised: impl Iterator<Item = (usize, u16)>,
-    ) {
-        self.offers = permits;
-        self.calls.latest = promised.map(Call::new).collect();
-    }
-
-    /// Takes an offered permit whose number is below `permits`. Requests may disagree on the size of the
-    /// semaphore, so some offers may be out of a task's range (S18).
-    pub(crate) fn take_offer(&mut self, arrival: u64, permits: u16) -> Option<u16> {
-        let index = self.offers.iter().position(|number| *number < permits)?;
-        self.last_served = Some(arrival);
-        Some(self.offers.remove(index))
-    }
-
     /// Records that the task has won the exclusive lock for `validity`, and makes it the head.
     pub(crate) fn become_holder(&mut self, task: &Task, validity: Duration) {
         self.make_head(task);
@@ -436,6 +358,10 @@ impl LocalQueue {
         self.head_state = HeadState::NotJoined;
     }
 
+    fn wake_head(&self) {
+        self.head.wake_up.notify_one();
+    }
+
     /// Shares the result of a refused attempt with the other tasks.
     pub(crate) fn record_refusal(&mut self, kind: RefusalKind) {
         self.status.record_refusal(kind);
@@ -454,88 +380,6 @@ impl LocalQueue {
         let ask_again_at = self.status.schedule_outage_check(since);
         self.debug_assert_invariants();
         ask_again_at
-    }
-}
-
-// Transitions that the masters' notifications cause.
-impl LocalQueue {
-    fn wake_head(&self) {
-        self.head.wake_up.notify_one();
-    }
-
-    /// Records a master's call to `client`. Returns whether the head will use it, or else leave the
-    /// masters' queues later.
-    pub(super) fn on_called(&mut self, client: ClientName, master: usize, number: u16) -> bool {
-        if client != self.head.client || self.head_state == HeadState::BackingOff {
-            return false;
-        }
-        self.others_may_wait = true;
-        self.calls.latest.retain(|call| call.master != master);
-        self.calls.latest.push(Call::new((master, number)));
-        if self.head_state == HeadState::Joined {
-            self.wake_head();
-        }
-        true
-    }
-
-    /// Passing on a permit that the head can't use takes the process out of that master's queue, so the
-    /// head joins again. It stops doing so after a few, or such a permit could go round for ever.
-    pub(super) fn on_permit(&mut self, client: ClientName, master: usize, number: u16) {
-        const MOST_DECLINED: usize = 3;
-        let declined = self.declined.iter().filter(|other| **other == master);
-        if self.can_use(number) {
-            self.declined.clear();
-        } else if declined.count() < MOST_DECLINED && self.on_reminded(client) {
-            self.declined.push(master);
-        }
-    }
-
-    /// Has the head join again, if it has joined as `client`. Returns whether it has.
-    pub(super) fn on_reminded(&mut self, client: ClientName) -> bool {
-        let has_joined = client == self.head.client && self.head_state == HeadState::Joined;
-        if has_joined {
-            self.calls.must_join = true;
-            self.wake_head();
-        }
-        has_joined
-    }
-
-    /// Records that another client waits for the lock, which was acquired under the name `holder`.
-    /// Returns whether a task of this queue will wake that client.
-    pub(super) fn on_wanted(&mut self, holder: ClientName) -> bool {
-        (self.others_may_wait, self.has_met_others) = (true, true);
-        self.debug_assert_invariants();
-        // A head on other connections may itself be that waiter, if its join overtook the holder's
-        // release.
-        self.head_holds_lock || self.head.client == holder
-    }
-
-    /// Wakes the head if no master will tell it that this process has released the key with this number.
-    pub(super) fn on_released(&mut self, number: u16) {
-        if self.head_state == HeadState::BackingOff {
-            if matches!(self.head.access, Access::OneOf(_)) && !self.offers.contains(&number) {
-                self.offers.push(number);
-            }
-            self.wake_head();
-        }
-    }
-
-    /// Records that a release by this process has woken another.
-    pub(super) fn on_woke_another(&mut self) {
-        self.has_met_others |= self.head_holds_lock;
-    }
-
-    pub(super) fn on_disconnected(&mut self, client: ClientName) {
-        // A notice that others wait may have been lost with the connection.
-        self.others_may_wait = true;
-        self.on_reminded(client);
-    }
-
-    /// Wakes the head if it waits outside the masters' queues, because there may be a quorum now.
-    pub(super) fn on_connected(&self) {
-        if self.head_state == HeadState::BackingOff {
-            self.wake_head();
-        }
     }
 }
 

@@ -1,7 +1,10 @@
+use std::sync::Arc;
+
 use futures::FutureExt;
 use tokio::time::advance;
 
 use super::*;
+use crate::format::token::ClientName;
 
 const VALIDITY: Duration = Duration::from_secs(10);
 
