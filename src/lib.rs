@@ -42,7 +42,7 @@
 //! |---|---|
 //! | read the manual: use, guarantees and operation | [`guide::readme`], [`guide`] |
 //! | replace `SET NX` or rslock | [`guide::migrating`] |
-//! | configure a client, and connect | [`Builder`], [`Builder::connect`] |
+//! | configure a client, and connect | [`Builder`], [`Builder::from_env`], [`Builder::connect`] |
 //! | request a lock | [`Redlock::lock`], [`Request`] |
 //! | run a closure (a *section*) under a lock | [`Request::run`], [`Request::hold`], [`Request::run_spawned`], [`LeaseHandle`] |
 //! | skip the work if somebody else has the lock | [`Request::fail_if_busy`], [`LockError::is_busy`] |
@@ -74,10 +74,12 @@
 //!
 //! - `redis` is the default; without the feature, only [`core`] is left. The feature makes rustix
 //!   call the kernel through libc, and makes redis 1.x prefer tokio to smol inside a tokio runtime.
+//! - `config` lets [`Builder::from_env`] read the command's config file, and the variables that are
+//!   durations. It includes `serde`.
 //! - `metrics` reports [counters, gauges and histograms](guide::monitoring), which start at zero. A
 //!   recorder that you install after `build()` gets the metrics within a second, without the
 //!   earlier counts. In a forked child, that second begins at the child's first request.
-//! - `serde` adds `Config`, for settings from a file.
+//! - `serde` adds `Config`, for settings from a source of your own.
 //! - `testing` adds in-memory masters.
 //! - `tls-native-tls` trusts the system's certificate authorities, and with OpenSSL also the
 //!   authorities in `SSL_CERT_FILE`.
@@ -148,6 +150,9 @@ pub use tokio_util::sync::CancellationToken;
 pub use crate::api::admin::overview;
 #[cfg(feature = "serde")]
 pub use crate::api::config::{Cluster, Config, Sentinel};
+#[cfg(feature = "redis")]
+#[doc(hidden)]
+pub use crate::api::environment;
 #[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::coordinator::events;

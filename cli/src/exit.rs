@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
+use redquorum::environment::Variable;
 use redquorum::{AdminError, ConfigError, LockError};
 use rustix::io::Errno;
 use thiserror::Error;
 
 use crate::resources::Shortage;
-use crate::stray;
 
 /// The section of `--help` on exit statuses.
 pub const HELP: &str = "\
@@ -40,7 +40,7 @@ pub const BLOCKED: &str = "blocked";
 
 #[derive(Debug, Error)]
 pub enum Exit {
-    #[error("{}", describe_config(.0))]
+    #[error(transparent)]
     Config(#[from] ConfigError),
     #[error("{0}")]
     Usage(String),
@@ -109,6 +109,7 @@ impl Exit {
     pub fn status(&self) -> u8 {
         match self {
             Exit::Output(_) | Exit::Unconfirmed => 1,
+            Exit::Config(ConfigError::Variable { name, .. }) if is_syntax_error(name) => 2,
             Exit::Config(_) | Exit::Usage(_) => 65,
             Exit::Lock(error) => match error.cause() {
                 LockError::Taken { .. } | LockError::HalfWritten { .. } => TAKEN,
@@ -129,6 +130,12 @@ impl Exit {
             Exit::Signal(signal) => 128 + *signal as u8,
         }
     }
+}
+
+/// Whether an error in this variable gets the status that clap gives the same error in its flag.
+fn is_syntax_error(variable: &str) -> bool {
+    let parsed_by_clap = [Variable::AcceptRisk, Variable::MaxPause, Variable::MaxTtl];
+    parsed_by_clap.map(Variable::name).contains(&variable)
 }
 
 /// The part of the library's advice for a long TTL that the command has its own words for.
@@ -174,14 +181,6 @@ fn describe_survivors(survivors: &[Pid]) -> String {
         "the job is still running because it can't be killed (pid {})",
         pids.join(", ")
     )
-}
-
-fn describe_config(error: &ConfigError) -> String {
-    let cause = match error {
-        ConfigError::File { path, .. } => stray::explain_missing_file(path),
-        _ => None,
-    };
-    cause.unwrap_or_else(|| error.to_string())
 }
 
 #[cfg(test)]

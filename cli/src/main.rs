@@ -6,7 +6,6 @@
 // These macros block, and panic if the write fails. Print through `output`.
 #![deny(clippy::print_stdout, clippy::print_stderr, clippy::dbg_macro)]
 
-mod config_file;
 mod events;
 mod exit;
 mod held;
@@ -24,7 +23,6 @@ mod settings;
 mod signals;
 mod status;
 mod stderr;
-mod stray;
 mod top;
 mod usage;
 mod waiting;

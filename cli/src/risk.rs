@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use redquorum::{Fault, InvalidRequest, LockError, Risk, RoundReport};
+use redquorum::environment::parse;
+use redquorum::{Config, Fault, InvalidRequest, LockError, Risk, RoundReport};
 
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::stray;
 
 const CALENDAR: &str = "--once-per counts fixed periods from 1970 (a month is 30.44 days), so a monthly or yearly job can be \
     skipped or run twice; use --once \"$(date +%Y-%m)\" or --once \"$(date +%Y)\"";
@@ -17,19 +17,9 @@ const CALENDAR: &str = "--once-per counts fixed periods from 1970 (a month is 30
 pub struct AcceptedRisks(BTreeSet<Risk>);
 
 impl AcceptedRisks {
-    /// Parses names that are separated by commas or spaces.
-    pub fn parse(list: &str) -> Result<Self, String> {
-        let names = list.split(',').flat_map(str::split_whitespace);
-        let risks = names.map(str::parse::<Risk>).collect::<Result<_, _>>();
-        risks
-            .map(Self)
-            .map_err(|error| stray::explain_error(list, error.to_string()))
-    }
-
-    /// The risks of all lists together, or `None` if they name none.
-    pub fn union(lists: &[Self]) -> Option<Self> {
-        let risks: BTreeSet<_> = lists.iter().flat_map(|list| &list.0).copied().collect();
-        (!risks.is_empty()).then_some(Self(risks))
+    pub fn of(config: &Config) -> Result<Self, Exit> {
+        let risks = parse::risks(&config.accept_risk.join(","));
+        risks.map(Self).map_err(Exit::Usage)
     }
 
     pub fn contains(&self, risk: Risk) -> bool {

@@ -12,8 +12,8 @@ pub(crate) mod redlock;
 
 pub mod blocking;
 pub(crate) mod builder;
-#[cfg(feature = "serde")]
 pub(crate) mod config;
+pub mod environment;
 mod execute;
 pub(crate) mod finish;
 pub(crate) mod guard;

@@ -11,10 +11,20 @@ use crate::master::InvalidUrl;
 use crate::settings::risk::UnknownRisk;
 use crate::settings::{InvalidRetry, InvalidTime};
 
-/// Why [`Builder::build`](crate::Builder::build) has refused a configuration.
+/// Why [`Builder::build`](crate::Builder::build) or [`Builder::from_env`](crate::Builder::from_env)
+/// has refused a configuration.
 #[derive(Clone, Debug, PartialEq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
+    /// An environment variable can't be used, or the config file that it names.
+    #[error("{name}: {reason}")]
+    #[non_exhaustive]
+    Variable {
+        /// The variable, such as `REDQUORUM_MASTERS`.
+        name: &'static str,
+        /// The cause and the remedy. The reason never quotes a password.
+        reason: String,
+    },
     /// A master's URL can't be used.
     #[error(transparent)]
     Url(#[from] InvalidUrl),

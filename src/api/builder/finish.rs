@@ -14,7 +14,7 @@ use crate::master::{ConnectionTimeouts, Eligibility, Network};
 use crate::settings::risk::Risk;
 use crate::settings::shared::ConnectionName;
 use crate::settings::timing::{DEFAULT_TTL, FOR_EVER, SHORTEST_ALLOWED_TIMEOUT};
-use crate::settings::{LongestOverlap, stray};
+use crate::settings::{LongestOverlap, Settings, stray};
 
 /// The maximum length of an owner label in bytes. The label is sent with each command.
 const LONGEST_OWNER: usize = 64;
@@ -51,9 +51,7 @@ impl Builder {
         if let Some(unknown) = self.unknown_risk {
             return Err(ConfigError::UnknownRisk(unknown));
         }
-        if !settings.accepted_risks.contains(&Risk::OddPrefix) {
-            check_prefix(&settings.key_prefix)?;
-        }
+        check_prefix(&settings)?;
         let mut sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
         disambiguate_sentinel_groups(&mut sources)?;
         check_distinct(&sources)?;
@@ -134,7 +132,11 @@ fn check_timeout(of: &'static str, timeout: Duration) -> Result<(), ConfigError>
 
 /// Refuses a key prefix with stray characters. They are not removed, because other clients may have
 /// them too. A prefix that is not text can't come from an env file.
-fn check_prefix(prefix: &[u8]) -> Result<(), ConfigError> {
+pub(super) fn check_prefix(settings: &Settings) -> Result<(), ConfigError> {
+    if settings.accepted_risks.contains(&Risk::OddPrefix) {
+        return Ok(());
+    }
+    let prefix = &settings.key_prefix;
     match str::from_utf8(prefix).ok().and_then(stray::find_in_prefix) {
         Some(stray) => Err(ConfigError::OddPrefix {
             prefix: as_text(prefix),
@@ -145,7 +147,7 @@ fn check_prefix(prefix: &[u8]) -> Result<(), ConfigError> {
 }
 
 /// Refuses an owner label that is empty, or longer than `LONGEST_OWNER` bytes.
-fn check_owner(label: Option<&str>) -> Result<(), ConfigError> {
+pub(in crate::api) fn check_owner(label: Option<&str>) -> Result<(), ConfigError> {
     match label {
         Some(label) if label.is_empty() || label.len() > LONGEST_OWNER => Err(ConfigError::Owner {
             label: as_text(label.as_bytes()),

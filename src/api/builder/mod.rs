@@ -4,6 +4,8 @@ mod error;
 
 // rustdoc shows the methods in the order of these modules. The blank lines keep rustfmt from
 // sorting the modules.
+mod from_env;
+
 mod masters;
 
 mod locks;
@@ -20,6 +22,7 @@ use std::fmt;
 use std::time::Duration;
 
 pub use self::error::ConfigError;
+pub(super) use self::finish::check_owner;
 use crate::api::source::MasterSource;
 use crate::coordinator::events::Observer;
 use crate::master::{CredentialSources, TlsFiles};
@@ -28,7 +31,8 @@ use crate::settings::risk::UnknownRisk;
 use crate::settings::timing::CONNECT_TIMEOUT;
 
 /// Builds a [`Redlock`](crate::Redlock). Add the [`masters`](Self::masters), and call
-/// [`connect`](Self::connect); all else is optional.
+/// [`connect`](Self::connect); all else is optional. [`from_env`](Self::from_env) takes the settings
+/// from the environment instead.
 ///
 /// ```no_run
 /// # async fn doc() -> Result<(), redquorum::ConnectError> {

@@ -36,7 +36,6 @@ impl Builder {
     }
 
     /// Accepts the risk of this name. If there is none, `build` fails.
-    #[cfg(feature = "serde")]
     pub(in crate::api) fn accept_named_risk(mut self, name: &str) -> Self {
         match name.parse() {
             Ok(risk) => self.accept_risk(risk),

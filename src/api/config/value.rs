@@ -7,10 +7,8 @@ use std::time::Duration;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
+use super::duration as durations;
 use crate::master::Route;
-
-const EXPECTED_DURATION: &str =
-    r#"expected a duration with a unit, such as "500ms", "30s", "5m", "1h 30m" or "2d""#;
 
 /// A setting that is given either as a typed value or as text, as in an environment variable.
 #[derive(Deserialize)]
@@ -106,8 +104,8 @@ pub(super) fn string_or_path<'de, D: Deserializer<'de>, T: From<String>>(
 
 /// Reads a duration from a string with units, such as "1m 30s". An empty string counts as unset.
 pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
-    non_empty_string(input, EXPECTED_DURATION)?
-        .map(|text| parse_duration(&text))
+    non_empty_string(input, durations::EXPECTED)?
+        .map(|text| durations::parse(&text).map_err(D::Error::custom))
         .transpose()
 }
 
@@ -115,11 +113,9 @@ pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Dur
 pub(super) fn duration_or_forever<'de, D: Deserializer<'de>>(
     input: D,
 ) -> Result<Option<Duration>, D::Error> {
-    match non_empty_string(input, EXPECTED_DURATION)? {
-        None => Ok(None),
-        Some(text) if text.trim().eq_ignore_ascii_case("forever") => Ok(Some(Duration::MAX)),
-        Some(text) => parse_duration(&text).map(Some),
-    }
+    non_empty_string(input, durations::EXPECTED)?
+        .map(|text| durations::parse_or_forever(&text).map_err(D::Error::custom))
+        .transpose()
 }
 
 /// Reads a string, and returns `None` if it is unset or empty. `expected` is the error message for
@@ -132,33 +128,15 @@ fn non_empty_string<'de, D: Deserializer<'de>>(
     Ok(text.filter(|text| !text.is_empty()))
 }
 
-/// Parses a duration such as "1m 30s", and ignores the letter case.
-///
-/// The exception is the unit `M`, which is refused as ambiguous. To the humantime crate, `M` means
-/// months and `m` means minutes. So lowercasing the text would silently turn months into minutes.
-fn parse_duration<E: Error>(text: &str) -> Result<Duration, E> {
-    if text
-        .split(|c: char| !c.is_alphabetic())
-        .any(|unit| unit == "M")
-    {
-        return Err(E::custom(
-            "the unit M is ambiguous: write m for minutes, or months",
-        ));
-    }
-    // Limit the digits, because humantime panics if the parts of a duration add up to exactly 2^64
-    // seconds.
-    if text.matches(char::is_numeric).count() > 20 {
-        return Err(E::custom("the duration has too many digits"));
-    }
-    // Refuse two numbers that have no unit between them, because humantime would read "1 30s" as
-    // 130 seconds.
-    let words: Vec<_> = text.split_whitespace().collect();
-    let lacks_unit = |pair: &[&str]| {
-        pair[0].ends_with(char::is_numeric) && pair[1].starts_with(char::is_numeric)
-    };
-    if words.windows(2).any(lacks_unit) {
-        return Err(E::custom(EXPECTED_DURATION));
-    }
-    humantime::parse_duration(&text.trim().to_ascii_lowercase())
-        .map_err(|_| E::custom(EXPECTED_DURATION))
+/// Deserializes the setting `sentinel` or `cluster`, but replaces `serde`'s error message. The
+/// original message would quote the invalid input, which may be a URL with a password.
+pub(super) fn with_redacted_error<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    input: D,
+) -> Result<T, D::Error> {
+    T::deserialize(input).map_err(|_| {
+        D::Error::custom(
+            "expected cluster = { nodes = [URLs], masters = 3 }, \
+             or sentinel = [{ master = \"redis://NAME-OF-THE-GROUP\", sentinels = [URLs] }]",
+        )
+    })
 }

@@ -111,3 +111,25 @@ async fn a_holder_keeps_its_lock_through_flushdb() {
     holder.finish().await;
     rival.has("imported").await;
 }
+
+#[test]
+#[ignore = "make test-hosts"]
+fn without_its_feature_from_env_refuses_the_variables_that_it_cannot_read() {
+    let config = tempfile::NamedTempFile::new().unwrap();
+    let run = |name: &str, value: &str| {
+        let mut program = super::host("from_env");
+        program.env_clear().env(name, value);
+        program.env("REDQUORUM_MASTERS", "redis://127.0.0.1:1");
+        program.output().unwrap()
+    };
+    for (name, value) in [
+        ("REDQUORUM_CONFIG", config.path().to_str().unwrap()),
+        ("REDQUORUM_MAX_PAUSE", "3s"),
+        ("REDQUORUM_MAX_TTL", "30s"),
+    ] {
+        assert_eq!(run(name, "").stdout, b"127.0.0.1:1\n");
+        let error = String::from_utf8(run(name, value).stderr).unwrap();
+        assert_contains!(error, name);
+        assert_contains!(error, "feature `config`");
+    }
+}

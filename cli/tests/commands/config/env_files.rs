@@ -1,4 +1,5 @@
-//! Each variable as env files deliver it gives the clean result, or a message with the cause.
+//! Each variable as env files deliver it gives the clean result, or a message with the variable and
+//! the cause.
 
 use crate::shell::{Host, Ran, quoted};
 use crate::support::wait::eventually;
@@ -94,7 +95,8 @@ async fn each_variable_gives_the_clean_result_or_names_the_cause() {
             let said = format!("{}{}", ran.out, ran.err);
             let is_clean =
                 ran.status == clean.status && understood.is_some_and(|text| said.contains(text));
-            if !(is_clean || ran.err.contains(cause)) || said.contains("hunter2") {
+            let is_explained = ran.err.contains(cause) && ran.err.contains(name);
+            if !(is_clean || is_explained) || said.contains("hunter2") {
                 flaws.push(format!("{name}={value:?}: {:?} {}", ran.status, ran.err));
             }
         }

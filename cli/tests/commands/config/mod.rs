@@ -5,6 +5,7 @@
 
 mod ambiguous_host;
 mod env_files;
+mod from_env;
 pub mod helpers;
 mod urls;
 mod wrong_server;

@@ -13,16 +13,42 @@ use crate::runtime::log::{self, log, text};
 const EXPECTED: &str = "expected redis://[[user]:password@]host[:port][/db]";
 
 impl Route {
+    /// Parses a URL, and warns of its unknown parameters.
     pub(crate) fn parse(url: &str) -> Result<Self, InvalidUrl> {
+        let (route, unknown_parameters) = Self::read(url)?;
+        for parameter in unknown_parameters {
+            // The command-line tool's log filter selects this warning by its target.
+            log!(
+                WARN,
+                target: "redquorum::master::redis::url",
+                master = text(display_address(route.endpoint.info.addr())),
+                parameter = parameter,
+                "ignoring an unknown URL parameter"
+            );
+            // Flush the log, because the program may fork next, and the log's thread must not hold
+            // a mutex of the subscriber during the fork.
+            flush::block_until(log::flush());
+        }
+        Ok(route)
+    }
+
+    /// Fails if [`parse`](Self::parse) would, but logs nothing.
+    pub(crate) fn check(url: &str) -> Result<(), InvalidUrl> {
+        Self::read(url).map(drop)
+    }
+
+    /// The route, and the names of the URL's unknown parameters.
+    fn read(url: &str) -> Result<(Self, Vec<String>), InvalidUrl> {
         let url = url.trim();
-        let client =
+        let (client, unknown_parameters) =
             open_client(url).map_err(|reason| InvalidUrl::new(url, keep_tls(url, reason)))?;
         let restart_quarantine =
             quarantine_parameter(url).map_err(|reason| InvalidUrl::new(url, reason.into()))?;
-        Ok(Self {
+        let route = Self {
             restart_quarantine,
             ..Self::new(client)
-        })
+        };
+        Ok((route, unknown_parameters))
     }
 
     /// Splits each text into URLs, at commas, semicolons or white space.
@@ -73,8 +99,9 @@ fn is_scheme_char(character: char) -> bool {
     character.is_ascii_alphabetic() || character == '+'
 }
 
-/// Validates the URL and makes a client. The error never quotes the URL, which may hold a password.
-fn open_client(url: &str) -> Result<Client, String> {
+/// Validates the URL. Returns a client, and the names of the unknown parameters. The error never
+/// quotes the URL, which may hold a password.
+fn open_client(url: &str) -> Result<(Client, Vec<String>), String> {
     if url.is_empty() {
         return Err("the URL is empty; look for an unset variable or a doubled comma".into());
     }
@@ -92,6 +119,7 @@ fn open_client(url: &str) -> Result<Client, String> {
         return Err("the database number is negative".into());
     }
     let parsed = parse_redis_url(url).ok_or(EXPECTED)?;
+    let mut unknown_parameters = Vec::new();
     for (name, value) in parsed.query_pairs() {
         if !check_parameter(&info, &name, &value)? {
             let is_name = name
@@ -102,20 +130,10 @@ fn open_client(url: &str) -> Result<Client, String> {
             } else {
                 "…"
             };
-            // The command-line tool's log filter selects this warning by its target.
-            log!(
-                WARN,
-                target: "redquorum::master::redis::url",
-                master = text(display_address(info.addr())),
-                parameter = parameter.to_owned(),
-                "ignoring an unknown URL parameter"
-            );
-            // Flush the log, because the program may fork next, and the log's thread must not hold
-            // a mutex of the subscriber during the fork.
-            flush::block_until(log::flush());
+            unknown_parameters.push(parameter.to_owned());
         }
     }
-    Client::open(info).map_err(unreadable)
+    Ok((Client::open(info).map_err(unreadable)?, unknown_parameters))
 }
 
 /// The value of `?restart_quarantine=`, the only setting that a URL can have.

@@ -5,25 +5,12 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use redquorum::Config;
-
-use crate::exit::Exit;
-use crate::stray;
+use super::Config;
 
 const MAX_BYTES: u64 = 1 << 20;
 
-pub fn read(path: &Path) -> Result<Config, Exit> {
-    let name = path.to_string_lossy();
-    if name.contains("://") && !path.exists() {
-        return Err(Exit::Usage(
-            "--config takes a file; use --masters for URLs".to_owned(),
-        ));
-    }
-    if let Some(cause) = stray::explain_missing_file(path) {
-        return Err(Exit::Usage(cause));
-    }
-    let config = load(path).and_then(decode).and_then(|text| parse(&text));
-    config.map_err(|reason| Exit::Usage(format!("{name}: {reason}")))
+pub(in crate::api) fn read(path: &Path) -> Result<Config, String> {
+    parse(&decode(load(path)?)?)
 }
 
 fn load(path: &Path) -> Result<Vec<u8>, String> {

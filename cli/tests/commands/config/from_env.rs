@@ -1,0 +1,176 @@
+//! `Builder::from_env` and the command take the same settings from an env file, or give an error that
+//! names the variable.
+
+use redquorum::Builder;
+use redquorum::environment::Variable;
+use serde_json::{Value, json};
+
+use super::helpers::row::master;
+use crate::shell::{Host, Ran, quoted};
+
+/// Makes the test's executable act as a service, because a test can't change its own environment.
+const AS_SERVICE: &str = "ACT_AS_SERVICE";
+
+/// Takes its settings from the environment, and lets the command list it among the clients.
+#[tokio::test]
+#[ignore = "the other tests run it as a program"]
+async fn service() {
+    assert!(std::env::var_os(AS_SERVICE).is_some(), "it is not a test");
+    let redlock = match Builder::from_env().and_then(Builder::build) {
+        Ok(redlock) => redlock,
+        Err(error) => return eprintln!("redquorum: {error}"),
+    };
+    assert!(redlock.masters().await.masters()[0].connected);
+    let mut status = tokio::process::Command::new("redquorum");
+    let status = status.args(["status", "--json"]).output().await.unwrap();
+    eprintln!("{}", String::from_utf8_lossy(&status.stdout));
+}
+
+fn service_command() -> String {
+    let program = quoted(std::env::current_exe().unwrap());
+    let test = "config::from_env::service";
+    format!("env {AS_SERVICE}=1 {program} --ignored --exact --nocapture {test} >/dev/null")
+}
+
+/// The settings of the connected clients, all of which must agree with the command's.
+#[track_caller]
+fn agreed_settings(ran: &Ran) -> Value {
+    let status = ran.json();
+    let [group] = &status["clients"].as_array().unwrap()[..] else {
+        panic!("the clients differ: {status}");
+    };
+    assert!(
+        !status["warnings"].to_string().contains("disagree"),
+        "{status}"
+    );
+    json!([group["key_prefix"], group["masters"], group["settings"]])
+}
+
+/// What Docker's `--env-file` passes on. It removes only the line's end.
+fn by_docker(text: &str) -> &str {
+    text.trim_end_matches(['\r', '\n'])
+}
+
+/// What systemd's `EnvironmentFile=` passes on. It also removes white space, and quotes around the
+/// whole value, but no comment.
+fn by_systemd(text: &str) -> &str {
+    let text = text.trim();
+    let unquoted = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
+    unquoted('"').or(unquoted('\'')).unwrap_or(text)
+}
+
+/// What a shell's `.` makes of a file with Windows line ends, which it keeps.
+fn by_shell(text: &str) -> String {
+    let value = text.split(" #").next().unwrap();
+    let end = if text.ends_with("\r\n") { "\r" } else { "" };
+    format!("{}{end}", by_systemd(value))
+}
+
+/// The values that a process can get for this value, or for none, from the ways to write its line.
+fn delivered(value: &str) -> Vec<String> {
+    let lines = ["V\n", "V\r\n", "V \n", "\"V\"\n", "'V'\r\n", "V # live\n"];
+    let lines = lines.map(|line| [line.replace('V', value), line.replace('V', "")]);
+    let read = |line: &String| {
+        [
+            by_docker(line).into(),
+            by_systemd(line).into(),
+            by_shell(line),
+        ]
+    };
+    let mut values = Vec::from_iter(lines.iter().flatten().flat_map(read));
+    values.sort();
+    values.dedup();
+    values
+}
+
+#[tokio::test]
+async fn an_env_file_gives_both_the_same_settings_or_an_error_that_names_the_variable() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let url = fleet[0].url();
+    host.write("config.toml", master(&url));
+    host.write("prefixed.toml", "key-prefix = 'file:'");
+    host.write("password", "hunter2");
+    fleet[0].run("ACL SETUSER default >hunter2 nopass").await;
+    let service = service_command();
+    for (variable, value) in [
+        (Variable::AcceptRisk, "odd-prefix"),
+        (Variable::Config, "prefixed.toml"),
+        (Variable::KeyPrefix, "lock:"),
+        (Variable::Masters, &url),
+        (Variable::MaxPause, "3s"),
+        (Variable::MaxTtl, "5s"),
+        (Variable::Owner, "web-1"),
+        (Variable::PasswordFile, "password"),
+    ] {
+        let name = variable.name();
+        let run = async |value: &str, command: &str| {
+            let value = quoted(value);
+            let script = format!("export REDQUORUM_MASTERS={url} {name}={value}; {command}");
+            host.run(&script).await
+        };
+        let clean = agreed_settings(&run(value, &service).await);
+        let unset = agreed_settings(&run("", &service).await);
+        for given in delivered(value) {
+            let library = run(&given, &service).await;
+            if library.err.starts_with('{') {
+                let expected = if given.contains(value) {
+                    &clean
+                } else {
+                    &unset
+                };
+                assert_eq!(&agreed_settings(&library), expected, "{name}={given:?}");
+                continue;
+            }
+            assert_contains!(library.err, name);
+            let command = run(&given, "redquorum status").await;
+            assert_matches!(command.status, Some(2 | 65));
+            assert_contains!(command.err, name);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_service_under_run_has_the_settings_of_the_file_and_the_variables() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let config = host.read("config.toml") + "key-prefix = 'file:'";
+    host.write("config.toml", config);
+    let service = service_command();
+    for (variable, prefix) in [("", "file:"), ("variable:", "variable:")] {
+        let script = format!("REDQUORUM_KEY_PREFIX={variable} redquorum run a -q -- {service}");
+        let ran = host.run(&script).await;
+        assert_eq!(agreed_settings(&ran)[0], prefix);
+        let processes = &ran.json()["clients"][0]["processes"];
+        assert_eq!(processes.as_array().unwrap().len(), 2, "{ran:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_error_names_the_variable_and_no_password() {
+    let host = Host::with_config("password = 'hunter2'");
+    let master = master(format!("unix://{}", host.path("socket").display()));
+    host.write("odd.toml", master + "key-prefix = 'lock: '");
+    let service = service_command();
+    for (variables, expected) in [
+        ("REDQUORUM_CONFIG=", "REDQUORUM_MASTERS: no masters"),
+        ("", "REDQUORUM_CONFIG: config.toml: line 1, `password`"),
+        (
+            "REDQUORUM_CONFIG=odd.toml",
+            "REDQUORUM_CONFIG: the key prefix",
+        ),
+        (
+            "REDQUORUM_CONFIG= REDQUORUM_MASTERS=redis://:hunter2@a:port",
+            "REDQUORUM_MASTERS: the master \"redis://a…\" can't be used",
+        ),
+        (
+            "REDQUORUM_CONFIG= REDQUORUM_TLS_CA_FILE=missing",
+            "REDQUORUM_TLS_CA_FILE: the file \"missing\" can't be used",
+        ),
+        (
+            "REDQUORUM_CONFIG= REDQUORUM_OWNER=$(printf '\\377')",
+            "REDQUORUM_OWNER: it is not UTF-8",
+        ),
+    ] {
+        let ran = host.run(&format!("{variables} {service}")).await;
+        ran.gave(0, expected).without("hunter2");
+    }
+}

@@ -1,0 +1,63 @@
+//! Makes a builder from the environment.
+
+use super::finish::check_prefix;
+use super::{Builder, ConfigError};
+use crate::api::environment::{Overrides, Variable};
+use crate::runtime::flush;
+use crate::runtime::log::{self, log};
+
+const NO_MASTERS: &str =
+    "no masters are named; set it to their URLs, or set REDQUORUM_CONFIG to a file that has them";
+
+impl Builder {
+    /// Returns a builder with the settings that the `redquorum` command would take from the
+    /// environment. So one env file configures a service and the command alike.
+    ///
+    /// ```no_run
+    /// # async fn doc() -> Result<(), redquorum::ConnectError> {
+    /// // REDQUORUM_MASTERS=redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3
+    /// // REDQUORUM_KEY_PREFIX=lock:
+    /// let redlock = redquorum::Builder::from_env()?.connect().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The manual lists [the variables](crate::guide::settings). `REDQUORUM_CONFIG` names a TOML
+    /// file, which can have every setting. A variable overrides the file, but `REDQUORUM_MASTERS`
+    /// does not replace the file's `sentinel` or `cluster`. An empty variable counts as unset. Other
+    /// variables are ignored, such as those that `redquorum run` gives to its program.
+    ///
+    /// **`REDQUORUM_CONFIG`, `REDQUORUM_MAX_TTL` and `REDQUORUM_MAX_PAUSE` need the Cargo feature
+    /// `config`**, which has the parsers for TOML and for durations. Without the feature, this call
+    /// fails if one of them is set.
+    ///
+    /// As in the command, a `max_ttl` under 10 s also sets the TTL, unless the file sets one. Unlike
+    /// in the command, the [`owner`](Self::owner) has no default. Options that you set afterwards
+    /// override the environment, except that further masters and accepted risks are added.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError::Variable`] names the variable if a value or the config file can't be used, a
+    /// file is missing, or neither source names a master. A key prefix with [stray
+    /// characters](crate::Risk::OddPrefix) is refused here, so accept that risk in
+    /// `REDQUORUM_ACCEPT_RISK` or in the file. [`build`](Self::build) checks the rest.
+    pub fn from_env() -> Result<Self, ConfigError> {
+        let overrides = Overrides::from_env();
+        let builder = overrides.config()?.builder();
+        if builder.sources.is_empty() {
+            return Err(ConfigError::Variable {
+                name: Variable::Masters.name(),
+                reason: NO_MASTERS.to_owned(),
+            });
+        }
+        check_prefix(&builder.settings)
+            .map_err(|error| overrides.blame(Variable::KeyPrefix, error))?;
+        if let Some(warning) = overrides.odd_owner_warning() {
+            log!(WARN, "{}", warning);
+            // The program may fork next, and the log's thread must not hold a mutex of the
+            // subscriber then.
+            flush::block_until(log::flush());
+        }
+        Ok(builder)
+    }
+}

@@ -1,0 +1,89 @@
+//! Parses the value of a variable or a flag. An error gives the cause and the remedy, and quotes
+//! nothing that may be a password.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use crate::api::config::Config;
+#[cfg(feature = "config")]
+use crate::api::config::{duration as durations, file};
+use crate::master::Route;
+use crate::settings::risk::Risk;
+use crate::settings::stray;
+
+pub(super) const REMEDY: &str =
+    "write the bare value, since an env file can pass on all that follows the =";
+
+/// A setting that this build can't read is never ignored: the other clients would then have another
+/// key prefix or quarantine.
+#[cfg(not(feature = "config"))]
+const NO_FEATURE: &str = "this program can't read it; build the program with the Cargo feature \
+    `config` of redquorum";
+
+/// Parses a duration as the config file does.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    #[cfg(feature = "config")]
+    let parsed = durations::parse(text);
+    #[cfg(not(feature = "config"))]
+    let parsed = Err(NO_FEATURE);
+    parsed.map_err(|error| explain(text, error))
+}
+
+/// Parses a duration, or "forever" as `Duration::MAX`.
+pub fn limit(text: &str) -> Result<Duration, String> {
+    #[cfg(feature = "config")]
+    let parsed = durations::parse_or_forever(text);
+    #[cfg(not(feature = "config"))]
+    let parsed = Err(NO_FEATURE);
+    parsed.map_err(|error| explain(text, error))
+}
+
+/// Parses the names of risks, which commas or white space separate.
+pub fn risks(list: &str) -> Result<BTreeSet<Risk>, String> {
+    let names = list.split(',').flat_map(str::split_whitespace);
+    let risks = names.map(str::parse::<Risk>).collect::<Result<_, _>>();
+    risks.map_err(|error| explain(list, &error.to_string()))
+}
+
+/// Splits lists of URLs, and checks each URL.
+pub(super) fn urls(lists: &[&str]) -> Result<Vec<String>, String> {
+    if lists.iter().any(|list| stray::has_comment(list)) {
+        return Err(format!("the list of masters has a comment; {REMEDY}"));
+    }
+    let urls = Route::split(lists);
+    for url in &urls {
+        Route::check(url).map_err(|error| error.to_string())?;
+    }
+    Ok(urls)
+}
+
+/// Reads the config file.
+pub(super) fn config_file(path: &Path) -> Result<Config, String> {
+    if path.to_string_lossy().contains("://") && !path.exists() {
+        return Err("it takes a file; put URLs into --masters or REDQUORUM_MASTERS".to_owned());
+    }
+    check_exists(path)?;
+    #[cfg(feature = "config")]
+    return file::read(path).map_err(|reason| format!("{}: {reason}", path.display()));
+    #[cfg(not(feature = "config"))]
+    Err(NO_FEATURE.to_owned())
+}
+
+pub(super) fn check_exists(path: &Path) -> Result<(), String> {
+    let Err(error) = path.metadata() else {
+        return Ok(());
+    };
+    Err(match path.to_str().and_then(stray::find) {
+        Some(stray) => format!("there is no file {path:?}, and that name has {stray}; {REMEDY}"),
+        None => format!("the file {path:?} can't be used: {error}"),
+    })
+}
+
+/// Explains why a value can't be parsed. White space around it is never the cause.
+fn explain(value: &str, error: &str) -> String {
+    match stray::find(value.trim()) {
+        Some(stray) => format!("it has {stray}; {REMEDY}"),
+        None => error.to_owned(),
+    }
+}

@@ -1,0 +1,73 @@
+//! The variables that the library and the command read, and the flags that replace them.
+
+/// A setting that has an environment variable, and a flag in the command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "docs/settings.md describes each setting")]
+pub enum Variable {
+    AcceptRisk,
+    Config,
+    KeyPrefix,
+    Masters,
+    MaxPause,
+    MaxTtl,
+    Owner,
+    PasswordFile,
+    SentinelPasswordFile,
+    TlsCaFile,
+    TlsCertFile,
+    TlsKeyFile,
+}
+
+impl Variable {
+    /// All variables.
+    pub const ALL: [Self; 12] = [
+        Self::AcceptRisk,
+        Self::Config,
+        Self::KeyPrefix,
+        Self::Masters,
+        Self::MaxPause,
+        Self::MaxTtl,
+        Self::Owner,
+        Self::PasswordFile,
+        Self::SentinelPasswordFile,
+        Self::TlsCaFile,
+        Self::TlsCertFile,
+        Self::TlsKeyFile,
+    ];
+
+    /// The name in the environment.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::AcceptRisk => "REDQUORUM_ACCEPT_RISK",
+            Self::Config => "REDQUORUM_CONFIG",
+            Self::KeyPrefix => "REDQUORUM_KEY_PREFIX",
+            Self::Masters => "REDQUORUM_MASTERS",
+            Self::MaxPause => "REDQUORUM_MAX_PAUSE",
+            Self::MaxTtl => "REDQUORUM_MAX_TTL",
+            Self::Owner => "REDQUORUM_OWNER",
+            Self::PasswordFile => "REDQUORUM_PASSWORD_FILE",
+            Self::SentinelPasswordFile => "REDQUORUM_SENTINEL_PASSWORD_FILE",
+            Self::TlsCaFile => "REDQUORUM_TLS_CA_FILE",
+            Self::TlsCertFile => "REDQUORUM_TLS_CERT_FILE",
+            Self::TlsKeyFile => "REDQUORUM_TLS_KEY_FILE",
+        }
+    }
+
+    /// The command's flag.
+    pub fn flag(self) -> &'static str {
+        match self {
+            Self::AcceptRisk => "--accept-risk",
+            Self::Config => "--config",
+            Self::KeyPrefix => "--key-prefix",
+            Self::Masters => "--masters",
+            Self::MaxPause => "--max-pause",
+            Self::MaxTtl => "--max-ttl",
+            Self::Owner => "--owner",
+            Self::PasswordFile => "--password-file",
+            Self::SentinelPasswordFile => "--sentinel-password-file",
+            Self::TlsCaFile => "--tls-ca-file",
+            Self::TlsCertFile => "--tls-cert-file",
+            Self::TlsKeyFile => "--tls-key-file",
+        }
+    }
+}
