@@ -56,14 +56,6 @@ pages! {
 #[doc = include_str!("../docs/samples/ports/behind_trait.rs")]
 /// ```
 ///
-/// # `by_name.rs`
-///
-/// Acquire, renew and release by name:
-///
-/// ```ignore
-#[doc = include_str!("../docs/samples/ports/by_name.rs")]
-/// ```
-///
 /// # `guarded_get.lua`
 ///
 /// A script that reads, and records the token:

@@ -47,6 +47,7 @@
 //! | run a closure (a *section*) under a lock | [`Request::run`], [`Request::hold`], [`Request::run_spawned`], [`LeaseHandle`] |
 //! | skip the work if somebody else has the lock | [`Request::fail_if_busy`], [`LockError::is_busy`] |
 //! | hold a lock with a guard | [`Guard`] |
+//! | acquire a lock in one place, and release it by name in another | [`NamedLocks`] |
 //! | learn that a lock is lost | [`Guard::lost`], [`LossReason`] |
 //! | let a lock expire, or limit how long it is held | [`Request::ttl`], [`Request::max_hold`], [`Request::heartbeat`] |
 //! | let a resource reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |
@@ -202,6 +203,7 @@ pub use crate::{
     lease::{ExtensionFaults, LossReason},
     master::{Credentials, CredentialsRequest, Fault, InvalidUrl, MasterState},
     recipes::{
+        by_name::NamedLocks,
         election::{Election, LeaderWatch, Leadership},
         handover::{DetachError, InvalidTicket, Resume, Ticket},
         once::{Once, Outcome, RunHandle},

@@ -51,7 +51,7 @@ use crate::runtime::log;
 pub struct Guard {
     lease: Arc<LeaseState>,
     /// Makes a shutdown wait until this guard is dropped.
-    _shutdown_blocker: TaskTrackerToken,
+    shutdown_blocker: Option<TaskTrackerToken>,
     /// Whether `release` has sent the release. If so, `drop` does nothing. This avoids the system
     /// call with which a release on drop checks whether the process has forked.
     is_released: bool,
@@ -72,7 +72,7 @@ pub struct Released {
 impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
         Self {
-            _shutdown_blocker: lease.masters().users.token(),
+            shutdown_blocker: Some(lease.masters().users.token()),
             lease,
             is_released: false,
         }
@@ -466,6 +466,11 @@ impl Guard {
         let mut release = self.lease.release();
         self.is_released = true;
         release.verdict().await;
+    }
+
+    /// Lets a shutdown end while this guard lives, for a lock that may be left to expire.
+    pub(crate) fn unblock_shutdown(&mut self) {
+        self.shutdown_blocker = None;
     }
 
     pub(crate) fn lease_state(&self) -> &Arc<LeaseState> {

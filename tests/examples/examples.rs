@@ -12,12 +12,8 @@ extern crate redquorum_test_support as support;
 mod guarded_put;
 #[path = "../../docs/samples/guarded_update.rs"]
 mod guarded_update;
-#[path = "../../docs/samples/ports/by_name.rs"]
-#[allow(dead_code)]
-mod named_locks;
 
 mod basic;
-mod by_name;
 mod checkout;
 mod fencing;
 mod handshake_time;

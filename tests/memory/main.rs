@@ -10,6 +10,7 @@ extern crate redquorum_test_support as support;
 mod acquire;
 mod api;
 mod blocking;
+mod by_name;
 mod cancellation;
 mod config;
 mod connect;

@@ -15,6 +15,7 @@ mod guarded_set;
 mod acl;
 mod acquire;
 mod blocking;
+mod by_name;
 mod cancellation;
 mod compose;
 mod config;

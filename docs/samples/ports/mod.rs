@@ -1,7 +1,6 @@
 //! The code of `docs/migrating.md`, for the tests.
 
 pub mod behind_trait;
-pub mod by_name;
 pub mod guard;
 pub mod lease;
 pub mod stoppable;

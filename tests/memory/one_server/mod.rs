@@ -2,7 +2,6 @@
 //! TTLs and drains.
 
 mod behind_trait;
-mod by_name;
 mod guard;
 mod max_ttl;
 mod old_keys;

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use redis::AsyncConnectionConfig;
-use redquorum::Redlock;
+use redquorum::{NamedLocks, Redlock};
 use rslock::{LockError, LockManager};
 use tokio::time::timeout;
 
 use crate::ports::behind_trait::{Locker, RedisLocker};
-use crate::ports::by_name::{Locks, NamedLocks};
 use crate::ports::{guard, lease, stoppable};
 
 /// The TTLs that callers pass, the longest first.
@@ -40,7 +39,7 @@ pub enum Client {
     Rslock(LockManager),
     Guard(Redlock),
     BehindTrait(Arc<RedisLocker>),
-    ByName(Arc<NamedLocks>),
+    ByName(NamedLocks),
     Lease(Redlock),
     Section(Redlock),
 }
@@ -55,7 +54,7 @@ impl Client {
             Lock::Rslock => Self::Rslock(LockManager::new(vec![url])),
             Lock::Guard => Self::Guard(recipe.connect().await?),
             Lock::BehindTrait => Self::BehindTrait(RedisLocker(recipe.connect().await?).into()),
-            Lock::ByName => Self::ByName(NamedLocks::connect(recipe).await?.into()),
+            Lock::ByName => Self::ByName(NamedLocks::new(&recipe.connect().await?)),
             Lock::Lease => Self::Lease(recipe.connect().await?),
             Lock::Section => Self::Section(Redlock::builder().masters([url]).connect().await?),
         })
@@ -91,8 +90,9 @@ impl Client {
                 locker.release(guard).await?;
             }
             Self::ByName(locks) => {
-                if !locks.acquire(key, ttl).await? {
-                    return Ok(false);
+                match locks.acquire(key, ttl).await {
+                    Err(error) if error.is_busy() => return Ok(false),
+                    result => result?,
                 }
                 work.await?;
                 locks.release(key).await?;

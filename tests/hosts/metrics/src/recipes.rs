@@ -9,11 +9,11 @@ use std::env;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use metrics_exporter_prometheus::PrometheusBuilder;
+use redquorum::NamedLocks;
 use tokio::time::sleep;
 
-use ports::by_name::{Locks, NamedLocks};
 use ports::{guard, lease};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -25,24 +25,22 @@ async fn main() -> Result<()> {
         .with_http_listener(address)
         .install()?;
     let builder = guard::builder().masters([env::var("REDQUORUM_MASTERS")?]);
-    let redlock = builder.clone().connect().await?;
-    let locks = NamedLocks::connect(builder).await?;
+    let redlock = builder.connect().await?;
+    let locks = NamedLocks::new(&redlock);
 
     let _lease = lease::acquire_lease(&redlock, "lease", 900 * SECOND).await?;
-    ensure!(locks.acquire("renewed", 30 * SECOND).await?);
-    ensure!(locks.acquire("left for long", 900 * SECOND).await?);
-    ensure!(locks.acquire("overrun", 5 * SECOND).await?);
+    locks.acquire("renewed", 30 * SECOND).await?;
+    locks.acquire("left for long", 900 * SECOND).await?;
+    locks.acquire("overrun", 5 * SECOND).await?;
     println!("updating the stock");
     for number in 0.. {
         sleep(3 * SECOND).await;
-        ensure!(locks.renew("renewed", 30 * SECOND).await?);
+        locks.extend("renewed", 30 * SECOND).await?;
         // The library monitors only the longer of these.
         for ttl in [2, 12] {
-            ensure!(
-                locks
-                    .acquire(&format!("left {number} {ttl}"), ttl * SECOND)
-                    .await?
-            );
+            locks
+                .acquire(&format!("left {number} {ttl}"), ttl * SECOND)
+                .await?;
         }
         if number == 1 && env::var_os("OVERRUN").is_some() {
             locks.release("overrun").await?;

@@ -1,8 +1,9 @@
-//! The recipe for locks by name on a real server. Its other tests are in `tests/memory/one_server/`.
+//! Locks by name on a real server.
 
 use std::time::{Duration, Instant};
 
-use crate::named_locks::{Locks, NamedLocks};
+use redquorum::NamedLocks;
+
 use crate::support::server::Server;
 use crate::support::wait::eventually;
 
@@ -10,9 +11,9 @@ use crate::support::wait::eventually;
 async fn dropping_it_lets_its_locks_expire_and_then_closes_its_connections() {
     let ttl = Duration::from_secs(5);
     let server = Server::start().await;
-    let locks = NamedLocks::connect(server.builder()).await.unwrap();
+    let locks = NamedLocks::new(&server.builder().connect().await.unwrap());
     let began = Instant::now();
-    assert!(locks.acquire("a", ttl).await.unwrap());
+    locks.acquire("a", ttl).await.unwrap();
     assert!(!server.client_ids().await.is_empty());
     drop(locks);
     eventually("the key is gone", async || server.get("a").await.is_none()).await;
