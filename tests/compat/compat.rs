@@ -12,7 +12,6 @@ mod porting {
     mod side_by_side;
 }
 #[path = "../../docs/samples/ports/mod.rs"]
-#[expect(dead_code, reason = "`renew` and `settled` are tested on virtual time")]
 mod ports;
 // `command/` needs the command's binary, so it is part of the suite in `cli/tests/commands/`.
 mod releases {
