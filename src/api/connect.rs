@@ -15,8 +15,12 @@ use crate::error::report::{MasterReport, QuarantineNote, RoundReport};
 use crate::error::{LockError, describe_no_quorum};
 use crate::master::{Fault, MasterState};
 use crate::runtime::rounded::Rounded;
+use crate::settings::risk::Risk;
 use crate::settings::timing::{CONNECT_POLL, FOR_EVER, LONG_TIMEOUT};
 use crate::settings::{Settings, Wait};
+
+const PAUSE_KEYS_FORBIDDEN: &str = "its ACL forbids the keys that `max_pause` needs, so a restart would stop new locks \
+    for their whole TTL: add the rule ~{*}:since, with your key prefix after the ~";
 
 /// Why [`Builder::connect`] has failed.
 #[derive(Debug, Error)]
@@ -85,8 +89,8 @@ impl Builder {
     ///
     /// [`ConnectError`] names the cause. The call fails at once if waiting can't help: after an
     /// invalid setting, a refused password or certificate, a forbidden command, a command that the
-    /// server has renamed and that no other command can replace, or a quarantine that would outlast
-    /// the wait.
+    /// server has renamed and that no other command can replace, an ACL that forbids the keys of
+    /// [`max_pause`](Self::max_pause), or a quarantine that would outlast the wait.
     ///
     /// Two permanent faults may still use up the whole wait. A refused client certificate can look
     /// like a broken connection, and a login that only some sentinels refuse can look like an
@@ -157,13 +161,26 @@ fn poll_master_state<'a>(
 ) -> impl Stream<Item = (usize, MasterState)> + Send {
     stream::unfold(Duration::ZERO, move |pause| async move {
         sleep(pause).await;
-        let state = redlock.master_state(masters, master).await;
+        let mut state = redlock.master_state(masters, master).await;
+        refuse_if_pause_is_not_limited(&mut state, &masters.settings);
         let pause = match state.fault {
             Some(Fault::Quarantined { remaining }) => remaining.min(CONNECT_POLL),
             _ => CONNECT_POLL,
         };
         Some(((master, state), pause))
     })
+}
+
+/// Takes the vote from a master on which `max_pause` has no effect. Its quarantine for the builder's
+/// TTL may be over, but a request with a long TTL would be refused for that whole TTL after a restart.
+fn refuse_if_pause_is_not_limited(state: &mut MasterState, settings: &Settings) {
+    let risk = Risk::Permissions;
+    // A server with another fault, such as a sentinel, may refuse the keys for that reason.
+    let is_usable = state.fault.as_ref().is_none_or(is_quarantine);
+    if state.forbids_pause_keys && is_usable && !settings.accepted_risks.contains(&risk) {
+        let cause = PAUSE_KEYS_FORBIDDEN.into();
+        state.fault = Some(Fault::Unsafe { risk, cause });
+    }
 }
 
 /// Builds a report in which each master that can grant locks votes yes. In `states`, `None` stands

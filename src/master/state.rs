@@ -40,6 +40,8 @@ pub struct MasterState {
     /// full. At most one of the two is set. Advice that holds in both cases reads `known_setup`.
     pub(crate) faulty_setup: Option<Setup>,
     pub(crate) mistake: Option<Mistake>,
+    /// The client has a `max_pause`, but may not write the keys that it needs.
+    pub(crate) forbids_pause_keys: bool,
 }
 
 impl MasterState {
@@ -82,6 +84,7 @@ impl MasterState {
             setup: None,
             faulty_setup: None,
             mistake: None,
+            forbids_pause_keys: false,
         }
     }
 

@@ -47,7 +47,8 @@ pub enum Risk {
     /// invisible character or unexpanded text such as `$APP`, as an env file can leave them. A
     /// client without them would use other keys, so such a prefix is refused.
     OddPrefix,
-    /// A master forbids commands or keys that some features need.
+    /// A master forbids commands or keys that some features need. If they are the keys of
+    /// [`max_pause`](crate::Builder::max_pause), [`connect`](crate::Builder::connect) refuses it.
     Permissions,
     /// The masters may forget the run of a job in a restart or a crash.
     Persistence,

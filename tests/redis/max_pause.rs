@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use redquorum::Redlock;
+use redquorum::{Redlock, Risk};
 
 use crate::quarantine::{SHORT, assert_pauses, is_quarantined, limited_user, long_quarantine};
 use crate::support::client::{cold, patient, until_health};
@@ -53,4 +53,20 @@ async fn it_names_an_acl_under_which_max_pause_has_no_effect() {
     server.run("ACL SETUSER app ~{*}:since").await;
     let redlock = builder.connect().await.unwrap();
     drop(redlock.lock("app:job").try_once().await.unwrap());
+}
+
+/// The server is older than the builder's TTL, so only a request with a longer one would notice.
+#[tokio::test]
+async fn connect_refuses_such_an_acl_even_after_the_quarantine() {
+    let server = Server::start().await;
+    let url = limited_user(&server, "resetkeys ~app:*").await;
+    let builder = patient(Redlock::builder().masters([url]));
+    let builder = builder.max_pause(SHORT).ttl(SHORT);
+    let accepting = builder.clone().accept_risk(Risk::Permissions);
+    accepting.connect().await.unwrap();
+    let error = builder.clone().connect().await.unwrap_err();
+    assert!(error.is_permanent(), "{error}");
+    assert_contains!(error, "~{*}:since");
+    server.run("ACL SETUSER limited ~{*}:since").await;
+    builder.connect().await.unwrap();
 }

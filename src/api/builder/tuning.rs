@@ -90,7 +90,8 @@ impl Builder {
     ///   holder's key for a stale one, and delete it. This can happen if the server restarts twice
     ///   within one lease, or if the late holder's ACL forbids some keys under the prefix.
     /// - Clients store the start and end of the pause in keys that end in `}:since`. If a client's
-    ///   ACL forbids them, the limit has no effect in that client, and the client logs a warning.
+    ///   ACL forbids them, [`connect`](Self::connect) fails. After `build`, or if you accept the risk
+    ///   `permissions`, the limit has no effect in that client, and the client logs a warning.
     /// - Until a server has run for a request's TTL, the first client with a limit waits through
     ///   the whole limit. So do all clients after a `FLUSHDB`.
     /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less

@@ -3,7 +3,7 @@
 use tokio::time::{Instant, timeout};
 
 use super::{features, setup};
-use crate::core::Ttl;
+use crate::core::{LimitedPause, Ttl};
 use crate::master::redis::link::Link;
 use crate::master::redis::session::Session;
 use crate::master::redis::session::write_probe::probe_writes;
@@ -143,6 +143,7 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
     state.mistake = found.as_ref().and_then(|found| found.mistake);
     state.fault = found.map(|found| found.fault);
     state.connected = !matches!(state.fault, Some(Fault::Broken { .. }));
+    state.forbids_pause_keys = session.status.pause.state() == LimitedPause::Forbidden;
     state.age = Some(session.server_term().age().at(now));
     state
 }
