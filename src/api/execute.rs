@@ -25,7 +25,7 @@ use crate::waiting::progress::WaitProgress;
 use crate::waiting::{self, Contender, Failure, WaitLimits, admission, explain_refusal};
 
 /// The maximum length of a lock's key in bytes, including the key prefix.
-const LONGEST_KEY: usize = 8 * 1024;
+pub(super) const LONGEST_KEY: usize = 8 * 1024;
 
 impl<K: Kind> Request<K> {
     /// Carries out the request: acquires the lock within the request's limits, and returns the

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use crate::api::builder::ConfigError;
+use crate::core::Quorum;
 use crate::master::{Eligibility, Network, Opener, Route};
 use crate::runtime::clock::Clock;
 use crate::runtime::flush;
@@ -141,6 +142,12 @@ pub(super) fn restart_quarantine(
     // The program may fork next, and the log's thread must not hold a mutex of the subscriber then.
     flush::block_until(log::flush());
     Ok(is_on)
+}
+
+/// Refuses more masters than a quorum can count.
+pub(super) fn check_count(masters: usize) -> Result<(), ConfigError> {
+    Quorum::majority(masters.max(1))?;
+    Ok(())
 }
 
 /// Refuses an address that was given twice, because the server would have two votes.

@@ -43,6 +43,15 @@ pub enum ConfigError {
         /// What was given.
         label: String,
     },
+    /// The key prefix leaves no room in a key for the name of a resource.
+    #[error("the key prefix has {length} bytes, and may have {longest}; use a shorter one")]
+    #[non_exhaustive]
+    PrefixTooLong {
+        /// The prefix's length in bytes.
+        length: usize,
+        /// The maximum length in bytes.
+        longest: usize,
+    },
     /// The key prefix has characters that are probably there by mistake; see
     /// [`Risk::OddPrefix`](crate::Risk::OddPrefix).
     #[error(

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Builder, ConfigError};
+use crate::api::execute::LONGEST_KEY;
 use crate::api::redlock::Redlock;
 use crate::api::source::{
-    MasterSource, check_distinct, clock_for, disambiguate_sentinel_groups, restart_quarantine,
+    MasterSource, check_count, check_distinct, clock_for, disambiguate_sentinel_groups,
+    restart_quarantine,
 };
 use crate::core::{Drift, Quorum, Ttl};
 use crate::error::as_text;
@@ -51,8 +53,11 @@ impl Builder {
         if let Some(unknown) = self.unknown_risk {
             return Err(ConfigError::UnknownRisk(unknown));
         }
+        check_prefix_length(&settings.key_prefix)?;
         check_prefix(&settings)?;
         let mut sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
+        // The next check compares each master with all others.
+        check_count(sources.len())?;
         disambiguate_sentinel_groups(&mut sources)?;
         check_distinct(&sources)?;
         settings.restart_quarantine = restart_quarantine(self.restart_quarantine, &sources)?;
@@ -126,6 +131,15 @@ fn check_timeout(of: &'static str, timeout: Duration) -> Result<(), ConfigError>
             timeout,
             least: SHORTEST_ALLOWED_TIMEOUT,
         });
+    }
+    Ok(())
+}
+
+/// Refuses a key prefix that leaves no room for a resource's name.
+pub(in crate::api) fn check_prefix_length(prefix: &[u8]) -> Result<(), ConfigError> {
+    let (length, longest) = (prefix.len(), LONGEST_KEY - 1);
+    if length > longest {
+        return Err(ConfigError::PrefixTooLong { length, longest });
     }
     Ok(())
 }

@@ -1,8 +1,7 @@
 //! The builder's options that add masters.
 
 use super::{Builder, ConfigError};
-use crate::api::source::MasterSource;
-use crate::core::Quorum;
+use crate::api::source::{MasterSource, check_count};
 use crate::master::{RedisClient, Route};
 
 impl Builder {
@@ -37,7 +36,11 @@ impl Builder {
     /// writes, the client opens another connection up to once a second, to see whether the address
     /// has moved.
     pub fn masters<U: AsRef<str>>(self, urls: impl IntoIterator<Item = U>) -> Self {
-        Route::split(urls).into_iter().fold(self, |builder, url| {
+        let urls = Route::split(urls);
+        if let Err(too_many) = check_count(urls.len()) {
+            return self.add_source(Err(too_many));
+        }
+        urls.into_iter().fold(self, |builder, url| {
             let source = Route::parse(url.as_ref());
             builder.add_source(source.map(MasterSource::Redis).map_err(ConfigError::from))
         })
@@ -119,9 +122,8 @@ impl Builder {
         nodes: impl IntoIterator<Item = U>,
         masters: usize,
     ) -> Self {
-        // Check only that there are not too many masters. The quorum itself is computed in `build`.
-        if let Err(too_many) = Quorum::majority(masters.max(1)) {
-            return self.add_source(Err(too_many.into()));
+        if let Err(too_many) = check_count(masters) {
+            return self.add_source(Err(too_many));
         }
         let nodes = Route::split(nodes);
         match Route::of_cluster(nodes.iter().map(AsRef::as_ref), masters) {

@@ -22,7 +22,7 @@ use std::fmt;
 use std::time::Duration;
 
 pub use self::error::ConfigError;
-pub(super) use self::finish::check_owner;
+pub(super) use self::finish::{check_owner, check_prefix_length};
 use crate::api::source::MasterSource;
 use crate::coordinator::events::Observer;
 use crate::master::{CredentialSources, TlsFiles};
@@ -49,7 +49,7 @@ use crate::settings::timing::CONNECT_TIMEOUT;
 ///
 /// | option | default | bounds |
 /// |---|---|---|
-/// | masters | none | 1 to 64, each once |
+/// | masters | none | 1 to 64, each once; a URL has at most 64 KiB |
 /// | [`quorum`](Self::quorum) | the majority | more than half |
 /// | [`drift_factor`](Self::drift_factor) | 0.01 | 0 to less than 1 |
 /// | [`drift_floor`](Self::drift_floor) | 2 ms | |

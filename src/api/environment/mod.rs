@@ -12,7 +12,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 pub use self::variable::Variable;
-use crate::api::builder::{ConfigError, check_owner};
+use crate::api::builder::{ConfigError, check_owner, check_prefix_length};
 use crate::api::config::Config;
 use crate::settings::risk::Risk;
 use crate::settings::stray;
@@ -85,6 +85,9 @@ impl Overrides {
         if self.source(Variable::KeyPrefix).is_some() {
             config.key_prefix = self.text(Variable::KeyPrefix)?;
         }
+        let prefix = config.key_prefix.as_deref().unwrap_or_default();
+        check_prefix_length(prefix.as_bytes())
+            .map_err(|error| self.blame(Variable::KeyPrefix, error))?;
         let max_pause = self.parsed(Variable::MaxPause, parse::limit)?;
         config.max_pause = max_pause.or(config.max_pause);
         let max_ttl = self.parsed(Variable::MaxTtl, parse::duration)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::api::config::Config;
 #[cfg(feature = "config")]
 use crate::api::config::{duration as durations, file};
+use crate::api::source::check_count;
 use crate::master::Route;
 use crate::settings::risk::Risk;
 use crate::settings::stray;
@@ -52,6 +53,7 @@ pub(super) fn urls(lists: &[&str]) -> Result<Vec<String>, String> {
         return Err(format!("the list of masters has a comment; {REMEDY}"));
     }
     let urls = Route::split(lists);
+    check_count(urls.len()).map_err(|error| error.to_string())?;
     for url in &urls {
         Route::check(url).map_err(|error| error.to_string())?;
     }

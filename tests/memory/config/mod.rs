@@ -1,6 +1,7 @@
 //! Settings, URLs and resource names are understood, or refused with the cause and without secrets
 //! (S1, S15).
 
+mod limits;
 mod masters;
 mod quarantine_in_url;
 mod quorum;

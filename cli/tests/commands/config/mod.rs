@@ -7,6 +7,8 @@ mod ambiguous_host;
 mod env_files;
 mod from_env;
 pub mod helpers;
+#[cfg(target_os = "linux")]
+mod limits;
 mod urls;
 mod wrong_server;
 

@@ -115,7 +115,11 @@ async fn an_unknown_risk_is_refused_with_the_known_ones() {
                  relative-name, sentinels";
     for (command, status, place) in [
         ("redquorum --accept-risk eviction,all", 2, "--accept-risk"),
-        ("REDQUORUM_ACCEPT_RISK=all redquorum", 2, "'all'"),
+        (
+            "REDQUORUM_ACCEPT_RISK=all redquorum",
+            2,
+            "REDQUORUM_ACCEPT_RISK: ",
+        ),
         ("redquorum -c bad.toml", 65, "bad.toml: `accept-risk`"),
     ] {
         let ran = host.run(&format!("{command} run a -- true")).await;

@@ -12,6 +12,12 @@ use crate::runtime::log::{self, log, text};
 
 const EXPECTED: &str = "expected redis://[[user]:password@]host[:port][/db]";
 
+/// The maximum length of a URL in bytes. It leaves room for a signed token as the password.
+const LONGEST_URL: usize = 64 * 1024;
+
+/// The most characters of a URL that an error quotes. A host name has at most 253.
+const LONGEST_QUOTE: usize = 280;
+
 impl Route {
     /// Parses a URL, and warns of its unknown parameters.
     pub(crate) fn parse(url: &str) -> Result<Self, InvalidUrl> {
@@ -40,6 +46,13 @@ impl Route {
     /// The route, and the names of the URL's unknown parameters.
     fn read(url: &str) -> Result<(Self, Vec<String>), InvalidUrl> {
         let url = url.trim();
+        if url.len() > LONGEST_URL {
+            let length = url.len();
+            let reason = format!(
+                "the URL has {length} bytes, and may have {LONGEST_URL}; give only the URL, and put a long password into a file"
+            );
+            return Err(InvalidUrl::new(url, reason));
+        }
         let (client, unknown_parameters) =
             open_client(url).map_err(|reason| InvalidUrl::new(url, keep_tls(url, reason)))?;
         let restart_quarantine =
@@ -303,8 +316,13 @@ fn without_secrets(url: &str) -> String {
         Some(_) => "",
     };
     let shown = host_and_port(host);
-    let rest = if shown.len() < rest.len() { "…" } else { "" };
-    format!("{scheme}{shown}{rest}")
+    // Both parts are ASCII, so the cut can't split a character.
+    let mut quote = format!("{scheme}{shown}");
+    quote.truncate(LONGEST_QUOTE);
+    if quote.len() < scheme.len() + rest.len() {
+        quote.push('…');
+    }
+    quote
 }
 
 /// Whether the character surely belongs to a login. After any other character, an `@` may be part
