@@ -151,11 +151,14 @@ impl Place {
         self.masters.local_queues.with_queue(&self.key, visit)
     }
 
-    /// Called before the release is sent. Returns whether the release must call another process.
-    pub(super) fn prepare_release(&self) -> bool {
+    /// Called before the release is sent. Returns who tries next, and whether the release must call
+    /// another process.
+    pub(super) fn prepare_release(&self) -> (Successor, bool) {
+        let successor = self.choose_successor();
         // Waiters for a semaphore don't notify the holders of its permits, so a permit's release
         // always calls.
-        self.choose_successor() == Successor::WokenByMaster || self.is_permit()
+        let must_call = successor == Successor::WokenByMaster || self.is_permit();
+        (successor, must_call)
     }
 
     /// Called once the release is queued on all connections. Lets the next task try.

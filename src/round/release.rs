@@ -8,6 +8,7 @@ use futures::future::OptionFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::coordinator::local_queue::Successor;
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::record::{PendingRelease, Retries};
 use crate::core::{MasterSet, Refusal, ReleaseRound, ReleaseVerdict, Ttl};
@@ -77,11 +78,14 @@ impl Claim {
     ) -> Release {
         let place = sent.place.take();
         let queues = &masters.local_queues;
-        let caller = || match (&place, refusal) {
+        let mut is_handed_over = false;
+        let mut caller = || match (&place, refusal) {
             // If the request's connections have ended, waiters could not notify this holder, so
             // assume that there are some.
             (Some(place), _) => {
-                let calls = place.prepare_release() || !Arc::ptr_eq(masters, &self.masters);
+                let (successor, must_call) = place.prepare_release();
+                is_handed_over = successor == Successor::LocalTask;
+                let calls = must_call || !Arc::ptr_eq(masters, &self.masters);
                 calls.then_some(self.masters.name)
             }
             // The key of a failed attempt may have kept a master from calling a waiter.
@@ -101,7 +105,9 @@ impl Claim {
             pending.key_life = Ttl::new(life).unwrap_or(Ttl::MAX);
         }
         let command = self.command(action);
-        let release = Release::send(&self.coordinator, &self.masters, masters, command, pending);
+        let mut release =
+            Release::send(&self.coordinator, &self.masters, masters, command, pending);
+        release.is_handed_over = is_handed_over;
         match place {
             Some(place) => place.finish_release(pending.keep_for.is_some()),
             None if refusal.is_some() => {}
@@ -131,6 +137,8 @@ impl Drop for Claim {
 pub(crate) struct Release {
     replies: Replies,
     state: ReleaseState,
+    /// A task of this process tries next.
+    is_handed_over: bool,
 }
 
 #[derive(Clone)]
@@ -194,7 +202,11 @@ impl Release {
             is_final: false,
             delays_exit: false,
         };
-        Self { replies, state }
+        Self {
+            replies,
+            state,
+            is_handed_over: false,
+        }
     }
 
     /// Lets a [commit](Claim::commit) be retried like any other release.
@@ -245,11 +257,14 @@ impl Release {
 
     /// Waits for the verdict. Slower masters that may have the key then get as much time again as the
     /// verdict took, but only until the short timeout has passed.
+    ///
+    /// After a hand-over they get none, because the next attempt follows the release on each connection.
+    /// A caller that waited for them would often ask again too late to be handed the lock back.
     pub(crate) async fn confirm(&mut self) -> ReleaseVerdict {
         let started = Instant::now();
         let verdict = self.verdict().await;
         let unconfirmed = self.pending().unconfirmed();
-        if !unconfirmed.is_empty() {
+        if !unconfirmed.is_empty() && !self.is_handed_over {
             let taken = started.elapsed();
             let left = self.replies.short_timeout().saturating_sub(taken);
             let grace = taken.max(RELEASE_GRACE).min(left);
@@ -273,7 +288,7 @@ fn remember_for_new_servers(masters: &Masters, command: &Command, pending: &Pend
 
 impl Drop for Release {
     fn drop(&mut self) {
-        let Self { replies, state } = self;
+        let Self { replies, state, .. } = self;
         // The parent process goes on with the release (S17). Only an incomplete release is awaited,
         // so only that can be inherited.
         if !replies.is_complete() && state.own.is_forked() {

@@ -21,7 +21,7 @@
 //! | marker | a master that may have the only copy of a marker | 1 s, or `master_timeout`; at least the short timeout. From 1 s on, a trial gets a third of it. | `round/marker.rs`, `Liveness::is_catching_up` |
 //! | background | an extension or repair by the monitor | the long timeout, or a quarter of the remaining lease if that is more; it ends at least 5 ms before the lease | `background_timeout` in `lease/extend.rs` |
 //! | check | the monitor's question whether a key is still there | the short timeout, within a quarter of the remaining lease | `lease/monitor/check.rs` |
-//! | release grace | the other masters, once a release has its verdict | as long as the verdict took, and at least 5 ms; within the short timeout | `Release::confirm` |
+//! | release grace | the other masters, once a release has its verdict, unless a local task is next | as long as the verdict took, and at least 5 ms; within the short timeout | `Release::confirm` |
 //! | report | the log or the recorder, where the program may be about to exit | 1 s | `REPORT_TIMEOUT` |
 //! | stuck thread | the log, and the writing of releases, at the end of a call without a lock | 100 ms each | `api/finish.rs` |
 //! | single try | the swaps of a `detach` together, the swap of a `resume`, the check before either, and each command of `list` or `unlock` | 2 s each; the check before a `resume` at most the rest of its wait | `SINGLE_TRY_TIMEOUT` |
