@@ -1,9 +1,11 @@
-//! The waiters for a semaphore do not flood a master that has no quorum (P3).
+//! The waiters for a semaphore, where the masters' queues can't help them (P3).
 
 use redquorum::Retry;
+use tokio::time::sleep;
 
 use crate::engine::clock::ms;
-use crate::engine::harness::Simulation;
+use crate::engine::harness::{Simulation, setting};
+use crate::workload::setting::Setting;
 
 /// The only master that is left says that a permit is free, and each read finds no quorum.
 #[test]
@@ -25,4 +27,29 @@ fn p3_a_paced_request_does_not_flood_the_last_master() {
     sim.run_until(3_000);
     let commands = sim.lines(&["to m0", "{a}"]).len();
     assert!(commands <= 30, "{commands}");
+}
+
+/// Each client is beside one master, and wins that one. Servers without RESP3 keep no queues.
+#[test]
+fn p3_one_of_three_distant_rivals_gets_a_free_permit_within_a_short_wait() {
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        let mut sim = Simulation::new(Setting {
+            old: true,
+            ..setting(3)
+        });
+        let mut results = Vec::new();
+        for client in 0..3 {
+            for master in (0..3).filter(|master| *master != client) {
+                sim.world.delay(client, master, ms(10));
+            }
+            results.push(sim.start(client, async move |redlock| {
+                let permit = redlock.lock(name).wait(ms(100)).one_of(1).await;
+                sleep(ms(1_000)).await;
+                permit.is_ok()
+            }));
+        }
+        sim.run_until(2_000);
+        results.retain_mut(|has_won| has_won.try_recv().unwrap());
+        assert_eq!(results.len(), 1, "{name}");
+    }
 }
