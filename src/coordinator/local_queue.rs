@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-pub(crate) use self::messages::Calls;
+pub(crate) use self::messages::{Call, Calls};
 pub(crate) use self::task::{Access, Task};
 use super::lock_status::{LockStatus, RefusalKind};
 use crate::settings::timing::{JOIN_TIMEOUT, LONGEST_LOCAL_STREAK, POLL_INTERVAL, WAKE_REACTION};

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::local_queue::{Access, Departure, LocalQueue, Remainder, Task};
+use super::local_queue::{Access, Call, Departure, LocalQueue, Remainder, Task};
 use super::throttle::{OutageRetries, Throttle};
 use crate::core::fnv1a;
 use crate::format::permits;
@@ -145,11 +146,20 @@ impl LocalQueues {
     }
 
     /// See [`LocalQueue::on_called`].
-    pub(crate) fn on_called(&self, client: ClientName, master: usize, key: &[u8]) -> bool {
+    pub(crate) fn on_called(
+        &self,
+        client: ClientName,
+        master: usize,
+        key: &[u8],
+        hold: Option<Duration>,
+    ) -> bool {
         if let Some((semaphore, number)) = permits::parse_key(key) {
             self.with_queue(&semaphore, |queue| queue.on_permit(client, master, number));
         }
-        self.notify(key, |queue, number| queue.on_called(client, master, number))
+        self.notify(key, |queue, number| {
+            let call = Call::new((master, number));
+            queue.on_called(client, Call { hold, ..call })
+        })
     }
 
     /// See [`LocalQueue::on_reminded`].

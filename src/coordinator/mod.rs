@@ -414,8 +414,9 @@ impl Listener for NotificationRouter {
         self.local_queues.on_connected();
     }
 
-    fn on_called(&self, key: &[u8]) -> bool {
-        self.local_queues.on_called(self.name, self.master, key)
+    fn on_called(&self, key: &[u8], hold: Option<Duration>) -> bool {
+        self.local_queues
+            .on_called(self.name, self.master, key, hold)
     }
 
     fn on_reminded(&self, key: &[u8]) -> bool {

@@ -195,9 +195,10 @@ pub(crate) trait Listener: Send + Sync {
     /// changed, and must be read again to be tracked.
     fn on_all_changed(&self);
 
-    /// It is this process's turn for the key, as far as this master knows. Returns whether a local
-    /// task waits for it or holds it. If not, the process must leave the queue.
-    fn on_called(&self, key: &[u8]) -> bool;
+    /// It is this process's turn for the key, as far as this master knows: now, or when a minimum
+    /// `hold` has ended. Returns whether a local task waits for the key or holds it. If not, the process
+    /// must leave the queue.
+    fn on_called(&self, key: &[u8], hold: Option<Duration>) -> bool;
 
     /// This process must join the key's queue again. Returns whether a local task will do that.
     fn on_reminded(&self, key: &[u8]) -> bool;
@@ -213,10 +214,10 @@ pub(crate) trait Listener: Send + Sync {
     /// `leave`, which must take the process out of the key's queue on this master.
     fn on_message(&self, kind: &[u8], key: &[u8], leave: &mut dyn FnMut()) {
         let is_handled = match kind {
-            b"free" => self.on_called(key),
+            b"free" => self.on_called(key, None),
             b"join" => self.on_reminded(key),
             b"wanted" => self.on_wanted(key),
-            _ => true,
+            _ => queue::parse_hold(kind).is_none_or(|hold| self.on_called(key, Some(hold))),
         };
         if !is_handled {
             leave();

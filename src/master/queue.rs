@@ -104,3 +104,9 @@ impl Advice {
         Some(Self::wait(position, time))
     }
 }
+
+/// Reads the kind of a message that says `hold<milliseconds>`.
+pub(super) fn parse_hold(kind: &[u8]) -> Option<Duration> {
+    let millis = str::from_utf8(kind).ok()?.strip_prefix("hold")?;
+    millis.parse().ok().map(Duration::from_millis)
+}

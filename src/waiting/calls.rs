@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use crate::coordinator::local_queue::Calls;
+use super::WaitLimits;
+use crate::coordinator::local_queue::{Call as Message, Calls};
 use crate::core::{MasterSet, Quorum};
 use crate::master::queue::{Advice, Position};
 use crate::round::replies::Replies;
-use crate::settings::timing::{REACTION_TIME, SCHEDULING_DELAY};
+use crate::settings::timing::{POLL_INTERVAL, REACTION_TIME, SCHEDULING_DELAY};
 
 /// A reply and a message that are received within this time have probably arrived together.
 const SAME_MOMENT: Duration = Duration::from_millis(1);
@@ -54,7 +55,7 @@ impl Heard {
     pub(super) fn of(
         replies: &Replies,
         messages: &Calls,
-        is_fair: bool,
+        limits: &WaitLimits,
         elapsed: Duration,
     ) -> Self {
         let (masters, now) = (replies.masters(), replies.now());
@@ -63,42 +64,70 @@ impl Heard {
             advice: SmallVec::new(),
             calls: SmallVec::new(),
             doubtful: MasterSet::EMPTY,
-            is_fair,
+            is_fair: limits.is_fair,
             elapsed,
         };
         for master in 0..masters.all.len() {
             // The call of a master that has not taken this join does not count.
-            let Some((mut advice, replied)) = replies.advice(master).zip(replies.arrived(master))
+            let Some((advice, replied)) = replies.advice(master).zip(replies.arrived(master))
             else {
                 heard.advice.push(None);
                 continue;
             };
-            let reply_age = now.since(replied);
-            let message = messages.latest.iter().find(|call| call.master == master);
-            let mut call = message.map(|call| (call.number, call.arrived.elapsed()));
-            // Nor does a message from before the reply. Different tasks receive the two, so their order
-            // is unclear if they come together. A fair request must not pass anybody, and then doubts it.
-            let is_doubtful = |(_, age): &mut (u16, Duration)| {
-                *age > reply_age + SAME_MOMENT || is_fair && *age + SCHEDULING_DELAY > reply_age
+            // An attempt that is sent a round trip early arrives as a minimum hold ends. It may come a
+            // little too soon, which a request with few attempts must not risk.
+            let lead = match limits.has_attempt_limit() {
+                true => Duration::ZERO,
+                false => masters.all[master].shortest_round_trip(),
             };
-            if call.take_if(is_doubtful).is_some() {
-                heard.doubtful.insert(master);
-            }
-            match &mut advice {
-                Advice::Due(free) => call = call.or(Some((free.first(), reply_age))),
-                Advice::Wait { millis, .. } => {
-                    *millis = millis.saturating_sub(reply_age.as_millis() as u32);
-                }
-            }
-            heard.advice.push(Some(advice));
-            let call = call.map(|(number, age)| Call {
-                master,
-                number,
-                age,
-            });
-            heard.calls.extend(call);
+            let message = messages.latest.iter().find(|call| call.master == master);
+            heard.add(master, (advice, now.since(replied)), message, lead);
         }
         heard
+    }
+
+    /// Adds one master's reply, which has this age, and its latest message.
+    fn add(
+        &mut self,
+        master: usize,
+        (mut advice, reply_age): (Advice, Duration),
+        message: Option<&Message>,
+        lead: Duration,
+    ) {
+        let mut advice_age = reply_age;
+        let mut call = match advice {
+            Advice::Due(free) => Some((free.first(), reply_age)),
+            Advice::Wait { .. } => None,
+        };
+        if let Some(message) = message {
+            // A message from before the reply does not count. Different tasks receive the two, so their
+            // order is unclear if they come together. A fair request must not pass anybody, and then
+            // doubts a call.
+            let age = message.arrived.elapsed();
+            let is_older = age > reply_age + SAME_MOMENT;
+            match message.hold {
+                // The next poll comes before the end of a long hold.
+                Some(hold) if is_older || hold >= POLL_INTERVAL => {}
+                Some(hold) => {
+                    (advice, advice_age) = (Advice::wait(Position::HoldEnds, hold), age);
+                    call = None;
+                }
+                None if is_older || self.is_fair && age + SCHEDULING_DELAY > reply_age => {
+                    self.doubtful.insert(master);
+                }
+                None => call = Some((message.number, age)),
+            }
+        }
+        if let Advice::Wait { position, millis } = &mut advice {
+            let passed = advice_age + lead * u32::from(*position == Position::HoldEnds);
+            *millis = millis.saturating_sub(passed.as_millis() as u32);
+        }
+        self.advice.push(Some(advice));
+        self.calls.extend(call.map(|(number, age)| Call {
+            master,
+            number,
+            age,
+        }));
     }
 
     /// Decides what to do now. Behind a holder that calls nobody, the first waiter polls after

@@ -215,7 +215,6 @@ impl<'a> Waiter<'a> {
     /// Collects calls and late replies. `calls.rs` decides what they mean.
     async fn await_calls(&mut self, place: &Place, replies: &mut Replies, polls: u32) -> Outcome {
         let began = Instant::now();
-        let is_fair = self.progress.limits.is_fair;
         let poll_delay = self.poll_delay(polls);
         loop {
             let Some(calls) = place
@@ -224,7 +223,7 @@ impl<'a> Waiter<'a> {
             else {
                 return Outcome::JoinAgain { is_stuck: false };
             };
-            let heard = Heard::of(replies, &calls, is_fair, began.elapsed());
+            let heard = Heard::of(replies, &calls, &self.progress.limits, began.elapsed());
             self.progress.record_behind(heard.is_behind());
             let time = match heard.next(poll_delay) {
                 Next::Try(callers) => {

@@ -1,5 +1,7 @@
 //! What the masters' messages, and events of their connections, mean for a local queue.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use super::{Access, HeadState, LocalQueue};
@@ -21,14 +23,17 @@ pub(crate) struct Call {
     /// The number of the permit, or 0 for a lock.
     pub(crate) number: u16,
     pub(crate) arrived: Instant,
+    /// The key is not free yet, but a minimum hold ends after this time.
+    pub(crate) hold: Option<Duration>,
 }
 
 impl Call {
-    fn new((master, number): (usize, u16)) -> Self {
+    pub(crate) fn new((master, number): (usize, u16)) -> Self {
         Self {
             master,
             number,
             arrived: Instant::now(),
+            hold: None,
         }
     }
 }
@@ -54,18 +59,15 @@ impl LocalQueue {
 
     /// Records a master's call to `client`. Returns whether the head will use it, or else leave the
     /// masters' queues later.
-    pub(in crate::coordinator) fn on_called(
-        &mut self,
-        client: ClientName,
-        master: usize,
-        number: u16,
-    ) -> bool {
+    pub(in crate::coordinator) fn on_called(&mut self, client: ClientName, call: Call) -> bool {
         if client != self.head.client || self.head_state == HeadState::BackingOff {
             return false;
         }
         self.others_may_wait = true;
-        self.calls.latest.retain(|call| call.master != master);
-        self.calls.latest.push(Call::new((master, number)));
+        self.calls
+            .latest
+            .retain(|other| other.master != call.master);
+        self.calls.latest.push(call);
         if self.head_state == HeadState::Joined {
             self.wake_head();
         }

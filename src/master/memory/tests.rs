@@ -24,8 +24,9 @@ impl Recorder {
 }
 
 impl Listener for Recorder {
-    fn on_called(&self, key: &[u8]) -> bool {
-        self.record("free", key)
+    fn on_called(&self, key: &[u8], hold: Option<Duration>) -> bool {
+        let hold = hold.map(|hold| format!("hold{}", hold.as_millis()));
+        self.record(hold.as_deref().unwrap_or("free"), key)
     }
     fn on_reminded(&self, key: &[u8]) -> bool {
         self.record("join", key)

@@ -79,7 +79,7 @@ impl MemoryServer {
         };
         if let Some(first) = first {
             if is_hold && owner == Some(process) {
-                self.clients.tell(first, b"join", lock);
+                self.clients.tell(first, &hold_message(&holders[0]), lock);
             }
             return Advice::wait(Position::Behind, POLL_INTERVAL);
         }
@@ -113,11 +113,16 @@ impl MemoryServer {
             let (free, readers) = match self.content(key, now) {
                 Content::Free => (vec![number], readers),
                 Content::Shared(_) if has_no_lock && readers.is_some() => (Vec::new(), Some(1)),
-                Content::Exclusive(Share { token, .. })
-                    if has_no_lock && (is_min_hold(&token) || Value::is_foreign(&token)) =>
+                Content::Exclusive(holder)
+                    if has_no_lock
+                        && (is_min_hold(&holder.token) || Value::is_foreign(&holder.token)) =>
                 {
+                    let kind = match readers {
+                        Some(_) if is_min_hold(&holder.token) => hold_message(&holder),
+                        _ => b"join".to_vec(),
+                    };
                     let first = self.queue(&lock).processes().next();
-                    first.map(|first| self.clients.tell(first, b"join", key));
+                    first.map(|first| self.clients.tell(first, &kind, key));
                     continue;
                 }
                 _ => continue,
@@ -160,4 +165,8 @@ fn key_of(lock: &[u8], is_lock: bool, number: u16) -> Vec<u8> {
 
 fn is_min_hold(token: &str) -> bool {
     Value::parse(token).is_some_and(|value| value.state == ValueState::MinHold)
+}
+
+fn hold_message(hold: &Share) -> Vec<u8> {
+    format!("hold{}", hold.remaining.as_millis() + 1).into_bytes()
 }

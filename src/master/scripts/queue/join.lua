@@ -73,7 +73,7 @@ local function advise_on_lock(queued)
     return {is_hold and left < POLL_INTERVAL and HOLD_ENDS or will_call and FIRST or UNANNOUNCED, until_expiry}
   elseif is_hold and owner == process then
     -- The holder's process has just made way for this one, which must learn when the hold ends.
-    tell(first, 'join:', KEYS[1])
+    tell(first, 'hold' .. left + 1 .. ':', KEYS[1])
   end
   return {BEHIND, POLL_INTERVAL}
 end

@@ -18,7 +18,11 @@ local function pass_on(queue, calls, number, readers)
   end
   -- Only the first process watches a key that no release will announce. It may be new to that role.
   local first = (is_min_hold(token) or not is_token(token)) and head(queue)
-  return first and tell(first, 'join:', key) and false
+  if first then
+    local left = readers and is_min_hold(token) and redis.call('PTTL', key)
+    tell(first, left and 'hold' .. left + 1 .. ':' or 'join:', key)
+  end
+  return false
 end
 
 -- The queues come first: if the ACL forbids them, the plain release that follows still finds the key.

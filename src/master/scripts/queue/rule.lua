@@ -10,6 +10,8 @@
 -- Dropping is harmless: a live process comes back with its old time of arrival. A master has no
 -- timer, so all this happens only when some process joins or releases.
 --
+-- A minimum hold ends by expiry, so the first process is told beforehand: `hold<milliseconds>:<key>`.
+--
 -- The *calls* are a second sorted set, with the processes that were called, reminded, or told by the
 -- reply to their join that they are due. A join deletes the earlier record of that process. A score is
 -- 2048 * that time in milliseconds + 1024 for a reminder + the key's number.

@@ -132,3 +132,20 @@ fn p3_an_overloaded_lock_keeps_changing_hands() {
         assert!(longest <= ms(500), "{longest:?}, {plan:?}");
     }
 }
+
+/// The release comes less than a round trip before the hold ends, so there is no time to ask when that is.
+#[test]
+fn p3_distant_waiters_take_the_lock_as_a_minimum_hold_ends() {
+    // A fair request first asks whether it is still the earliest.
+    for (load, questions) in [(Load::MinHold, 0), (Load::FairMinHold, 1)] {
+        let plan = Plan {
+            layout: Layout::AllFar,
+            far: ms(30),
+            ..Plan::of(load)
+        };
+        // The hold lasts for two sections, and for the time that the release takes to arrive.
+        let turn = 2 * plan.section + plan.far / 2 + questions * plan.far + ms(8);
+        let turns = run_with_seed(0, &plan).recent() as u32;
+        assert!(turns * turn >= ms(5_000), "{turns} turns, {plan:?}");
+    }
+}
