@@ -141,7 +141,7 @@ impl Heard {
             callers.insert(call.master);
         }
         if self.is_quorum(callers) {
-            return Next::Try(callers);
+            return self.time_to_agree().map_or(Next::Try(callers), Next::Sleep);
         } else if self.is_quorum(callers.union(self.doubtful)) {
             return Next::Confirm;
         }
@@ -188,15 +188,37 @@ impl Heard {
         self.calls.iter().map(|call| (call.master, call.number))
     }
 
+    /// The last call for the permit that a quorum has named, if there is one.
+    fn agreed(&self) -> Option<&Call> {
+        self.calls.iter().rfind(|call| {
+            let same = self
+                .calls
+                .iter()
+                .filter(|other| other.number == call.number);
+            self.quorum.is_met_by(same.count())
+        })
+    }
+
+    /// Masters that see two releases in different orders call a waiter for different permits. It then
+    /// waits for a moment, if the call of another master could settle that.
+    fn time_to_agree(&self) -> Option<Duration> {
+        let first = self.calls.first()?.number;
+        let is_disputed = self.calls.iter().any(|call| call.number != first);
+        let may_hear_more = self.calls.len() < self.advice.iter().flatten().count();
+        let newest = self.calls.iter().map(|call| call.age).min()?;
+        let left = SCHEDULING_DELAY.saturating_sub(newest);
+        (is_disputed && may_hear_more && self.agreed().is_none() && !left.is_zero()).then_some(left)
+    }
+
     /// The permits to try: first this waiter's, and then those that a quorum has named as spare.
     ///
-    /// Masters that see two releases in different orders call a waiter for different permits. No master
-    /// gives two waiters the same, so each follows the last master in the list that has lately called it.
-    /// Waiters that have heard different masters may still collide, and the loser joins again.
+    /// No master gives two waiters the same permit. So unless a quorum agrees, each waiter follows the
+    /// last master in the list that has lately called it. Waiters that have heard different masters may
+    /// still collide, and the loser joins again.
     pub(super) fn permits(&self) -> Vec<u16> {
         let newest = self.calls.iter().map(|call| call.age).min();
         let is_recent = |call: &&Call| Some(call.age.saturating_sub(SCHEDULING_DELAY)) <= newest;
-        let Some(followed) = self.calls.iter().rfind(is_recent) else {
+        let Some(followed) = self.agreed().or(self.calls.iter().rfind(is_recent)) else {
             return Vec::new();
         };
         let is_spare = |number: &&u16| {

@@ -59,6 +59,9 @@ fn p3_a_waiter_acts_on_what_a_quorum_says() {
         ("due due -", tries(2)),
         ("due due foreign:1000", tries(2)),
         ("first:1000!0 behind:1000!0 -", tries(2)),
+        ("first:9!3,20 first:9!5,4 first:9", sleep(6)),
+        ("first:9!3,20 first:9!5,10 first:9", tries(2)),
+        ("first:9!3 first:9!5 -", tries(2)),
         ("due hold:0 behind:1000", tries(2)),
         ("due first:1000 first:1000", sleep(1_000)),
         ("first:5 first:700 first:1000", sleep(700)),
@@ -88,6 +91,7 @@ fn all_waiters_follow_the_same_master_to_their_permits() {
     for (words, expected) in [
         ("due:4,5,6 due:4,6,7 -", &[4, 6][..]),
         ("first:9!3 first:9!5 -", &[5]),
+        ("first:9!3 first:9!3 first:9!5", &[3]),
         ("first:9!3 first:9 first:9!5,10", &[5]),
         ("first:9!3 first:9 first:9!5,11", &[3]),
     ] {
