@@ -23,19 +23,6 @@
 //! A server that has just started may have forgotten locks, so `connect` waits about 11 s for those
 //! to expire.
 //!
-//! To [replace `SET NX` or rslock](guide::migrating), keep your keys and TTLs, and
-//! [limit that pause](Builder::max_pause). Keep the guard in a variable, because dropping it
-//! releases the lock.
-//!
-//! ```
-//! # use {redquorum::Redlock, std::time::Duration};
-//! # async fn port(url: &str, key: &str, old_ttl: Duration) -> anyhow::Result<()> {
-//! let redlock = Redlock::builder().masters([url]).max_pause(Duration::from_secs(3)).connect().await?;
-//! let guard = redlock.lock(key).ttl(old_ttl).fail_if_busy().await?;
-//! # Ok(())
-//! # }
-//! ```
-//!
 //! # API
 //!
 //! | to | see |

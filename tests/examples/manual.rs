@@ -27,8 +27,7 @@ fn assert_shows(page: &str, examples: &[&str]) {
 
 #[test]
 fn it_shows_the_code_of_the_examples() {
-    let (first_program, _port) = README.split_once("```rust,ignore").unwrap();
-    assert_shows(first_program, &[BASIC]);
+    assert_shows(README, &[BASIC]);
     assert_shows(include_str!("../../docs/guide.md"), &[INTERRUPTED]);
     assert_shows(include_str!("../../docs/jobs.md"), &[CHECKOUT, JOB, LEADER]);
 }
@@ -43,18 +42,6 @@ fn the_front_page_shows_the_program_of_the_readme() {
         &page.join("\n").replace("```no_run", "```rust,no_run"),
         &[BASIC],
     );
-}
-
-/// The front page's copy is a doctest.
-#[test]
-fn the_readme_shows_the_port_of_the_front_page() {
-    let (_, rest) = README.split_once("```rust,ignore\n").unwrap();
-    let (port, _) = rest.split_once("```").unwrap();
-    let front_page = include_str!("../../src/lib.rs").replace("//! ", "");
-    assert_contains!(front_page, port);
-    let pause = ".max_pause(Duration::from_secs(3))";
-    assert_contains!(port, pause);
-    assert_contains!(include_str!("../../docs/samples/ports/guard.rs"), pause);
 }
 
 #[test]
@@ -122,8 +109,6 @@ fn each_introduction_of_guards_warns_against_dropping_one_at_once() {
     for text in [
         include_str!("../../docs/guide.md"),
         include_str!("../../docs/migrating.md"),
-        README,
-        include_str!("../../src/lib.rs"),
         include_str!("../../src/api/acquire.rs"),
         include_str!("../../src/api/guard.rs"),
         TEXTBOOK,

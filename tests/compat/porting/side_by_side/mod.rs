@@ -1,5 +1,5 @@
 //! Runs a hand-written `SET NX EX` lock, rslock and each port of `docs/migrating.md` through the
-//! same situations on real servers, and compares the outcomes with `outcomes.txt`. The README shows
+//! same situations on real servers, and compares the outcomes with `outcomes.txt`. The manual shows
 //! some of its rows. Each situation with a fault has a lock for each of three TTLs, which the callers
 //! pass.
 //!
@@ -163,9 +163,9 @@ fn the_manuals_table_shows_what_each_lock_does() {
 }
 
 #[test]
-fn the_readme_shows_rows_of_that_table() {
-    let readme = include_str!("../../../../README.md");
-    let (_, excerpt) = readme.split_once(HEAD).unwrap();
+fn the_manual_shows_rows_of_that_table() {
+    let page = include_str!("../../../../docs/migrating.md");
+    let (_, excerpt) = page.split_once(HEAD).unwrap();
     for row in excerpt.lines().take_while(|row| !row.is_empty()) {
         assert!(OUTCOMES.lines().any(|line| line == row), "{row}");
     }
