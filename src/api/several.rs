@@ -14,7 +14,7 @@ use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
 use crate::api::kind::{Fenceable, Kind, sealed};
 use crate::api::request::Request;
-use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError};
+use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError, as_text};
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::several;
 use crate::lease::LossReason;
@@ -27,7 +27,7 @@ use crate::waiting::progress::WaitProgress;
 const MAX_RESOURCES: usize = 10_000;
 
 /// The kind of a request for several locks; see [`Redlock::lock_all`](crate::Redlock::lock_all).
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct AllOf {
     resources: Arc<[Arc<[u8]>]>,
     /// Whether each lock gets a fencing token.
@@ -45,6 +45,19 @@ impl AllOf {
             resources: distinct.take(MAX_RESOURCES + 1).collect(),
             is_fenced: false,
         }
+    }
+}
+
+/// Shows only the first resource. Each line in the request's log repeats this text, and there are
+/// lines for each lock, so with all resources the log would grow with the square of their number.
+impl fmt::Debug for AllOf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("AllOf");
+        fields.field("count", &self.resources.len());
+        if let Some(first) = self.resources.first() {
+            fields.field("first", &as_text(first));
+        }
+        fields.field("is_fenced", &self.is_fenced).finish()
     }
 }
 

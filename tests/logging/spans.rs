@@ -105,3 +105,22 @@ async fn the_librarys_thread_warns_inside_the_span_of_a_section() {
     holding.instrument(span).await.unwrap_err();
     assert_eq!(log.lines_with(LOSS).len(), 1, "{:#?}", log.lines());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_log_of_lock_all_grows_in_proportion_to_its_resources() {
+    let log_size = async |count: usize| {
+        let (log, _logging) = Log::of_thread_at(LevelFilter::DEBUG);
+        let names = (0..count).map(|number| format!("item:{number:03}"));
+        let _held = redlock(&masters::<1>()).lock_all(names).await.unwrap();
+        let span = format!(r#"kind=AllOf {{ count: {count}, first: "item:000""#);
+        let lines = log.lines_with("kind=AllOf");
+        let size = lines.concat().len();
+        (size, lines[0].contains(&span))
+    };
+    let (small, large) = (log_size(10).await, log_size(100).await);
+    assert!(large.0 <= 15 * small.0, "{small:?} and {large:?}");
+    assert!(
+        small.1 && large.1,
+        "the span has the count and the first name"
+    );
+}
