@@ -168,7 +168,7 @@ pub use crate::settings::stray;
 #[cfg(feature = "redis")]
 pub use crate::{
     api::{
-        admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind},
+        admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind, Origin},
         blocking,
         builder::{Builder, ConfigError},
         connect::ConnectError,
@@ -186,6 +186,7 @@ pub use crate::{
     core::Vote,
     error::report::{MasterReport, RoundReport},
     error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError},
+    format::origin::RunResult,
     health::{Forecast, Incident, MarkerIncident, MasterStates, Survives},
     lease::{ExtensionFaults, LossReason},
     master::{Credentials, CredentialsRequest, Fault, InvalidUrl, MasterState},

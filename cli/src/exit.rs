@@ -116,6 +116,7 @@ impl Exit {
                 LockError::Invalid(_) | LockError::NotALock { .. } => 65,
                 _ => UNAVAILABLE,
             },
+            Exit::Admin(error) if error.invalid.is_some() => 65,
             Exit::Admin(_) | Exit::Unreadable(_) | Exit::Unsafe(_) => UNAVAILABLE,
             Exit::Nested(_)
             | Exit::AlreadyRan(..)

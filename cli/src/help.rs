@@ -114,9 +114,15 @@ JSON fields:
                      how many connections belong to other programs";
 
 pub const WHO: &str = "\
+States of a run:
+  succeeded  The program exited with 0, or the library's section returned Ok.
+  failed     The run ended in any other way, and its process could still record that.
+  started    The run is still going on, its process has died, or its client records no result.
+
 JSON fields:
-  `lock`, `key`, `state`, `fault`, `holders`, `markers`
-  Each holder has `owner`, `token`, `remaining_seconds`, `permit` and `state`.
+  `lock`, `lock_escaped`, `key`, `state`, `fault`, `holders`, `markers`, `missing_masters`
+  Each holder has `owner`, `token`, `remaining_seconds`, `permit`, `state`, `host`, `pid` and
+  `since`.
 
   The lock's `state` is free, held or unclear, and the exit status is 0 for all three. Only
   unclear comes with a `fault`, which gives the cause.
@@ -125,31 +131,51 @@ JSON fields:
   not a fencing token. If the key may belong to another library, its value may be private, so the
   command prints that value only in this field.
 
+  `since` is when the holder acquired the lock, in UTC by its own clock. `host`, `pid` and `since`
+  are null for a holder without a label, an elected leader, and a client older than 0.2.0.
+
   Each marker has the same fields as a lock of `list`. If the masters can't be scanned, `markers`
   is null, and `markers_fault` says why. The JSON is printed only when the scan ends. The holders
-  are read after the scan, so that they are current.";
+  are read after the scan, so that they are current. `lock_escaped` and `missing_masters` are as
+  for `list`.";
 
 pub const LIST: &str = "\
-JSON fields:
-  `key_prefix`, `locks`
-  Each lock has `lock`, `kind`, `waiters`, `holders` and `run`.
+Names:
+  A byte that is not UTF-8 or is part of a control character is printed as \\xNN, and so is a space
+  at either end of a name. `who`, `list`, `top` and `unlock` accept a name in that form. A backslash
+  is printed as \\x5c where it would begin such an escape, and otherwise stands for itself.
 
-  The `locks` include every marker. For a marker of --once NAME, `run` has that name. Otherwise
-  it is null.";
+JSON fields:
+  `key_prefix`, `locks`, `missing_masters`
+  Each lock has `lock`, `lock_escaped`, `kind`, `waiters`, `holders`, `run`, `run_state`,
+  `period_start` and `period_seconds`. The holders are as for `who`.
+
+  `lock_escaped` is the name as the table has it. Pass that one to `who` or `unlock`, because
+  `lock` lacks the bytes that are not UTF-8.
+
+  The `locks` include every marker, with its `run_state`: started, succeeded or failed. A marker of
+  --once NAME has that name in `run`, and one of --once-per has its period in `period_start` and
+  `period_seconds`. Otherwise these fields are null.
+
+  `missing_masters` has the `address` and `fault` of each master that has failed, or was too far
+  behind the others.";
 
 pub const UNLOCK: &str = "\
 JSON fields:
-  `lock`, `key`, `holders`, `removed`, `markers`
+  `lock`, `lock_escaped`, `key`, `holders`, `removed`, `markers`, `missing_masters`
 
-  `markers` and `markers_fault` are as for `who`. The lock is freed before the scan for markers,
-  but the JSON is printed only after it.";
+  The fields other than `removed` are as for `who`, and so is `markers_fault`. The lock is freed
+  before the scan for markers, but the JSON is printed only after it.";
 
 pub const TOP: &str = "\
 Columns:
-  age       The time since `top` first saw the current holder.
+  age       For how long the current holder has had the lock. Without a process, it is the time
+            since `top` first saw that holder.
   changes   The number of new holders that `top` has seen.
   extended  A recent extension shows that the holder's process is alive.
   left      If the extensions have stopped, the lock expires after this time.
+  process   The holder's process and host. Only a holder with an `owner` states them, and an
+            elected leader does not.
 
 States:
   stuck   The lock has had the same holder for --stuck-after, and other processes are waiting for
@@ -162,12 +188,14 @@ States:
   leader  The lock belongs to an elected leader, which holds it for ever on purpose.
 
 JSON fields:
-  `time`, `quorum`, `masters`, `fault`, `locks`
-  Each lock has `lock`, `kind`, `state`, `changes`, `waiters` and `holders`.
-  Each holder has `name`, `state`, `age_seconds`, `remaining_seconds` and `extended_seconds_ago`.
+  `time`, `quorum`, `masters`, `fault`, `locks`, `missing_masters`
+  Each lock has `lock`, `lock_escaped`, `kind`, `state`, `changes`, `waiters` and `holders`.
+  Each holder has `name`, `host`, `pid`, `state`, `age_seconds`, `remaining_seconds` and
+  `extended_seconds_ago`.
 
   Each sample is one object, on a line of its own. Its `quorum` and `masters` are as for `status`.
-  If a scan fails, `fault` says why, and `locks` is null.
+  If a scan fails, `fault` says why, and `locks` is null. `lock_escaped` and `missing_masters` are
+  as for `list`.
 
 Exit status:
   `top` exits with 69 if its user lacks the permission +scan, or if your settings list the

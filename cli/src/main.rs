@@ -12,6 +12,7 @@ mod held;
 mod help;
 mod job;
 mod locks;
+mod name;
 mod once;
 mod output;
 mod quote;
@@ -96,7 +97,8 @@ enum Command {
     /// the TTL is left, so it tolerates that much less: 2.5 s by default.
     #[command(after_long_help = help::of_status())]
     Status(status::Status),
-    /// Show who holds a lock or its permits, and the markers of its --once and --once-per runs.
+    /// Show who holds a lock or its permits and since when, and how its --once and --once-per runs
+    /// have ended.
     ///
     /// Like `unlock`, it scans the masters for markers, which can take many seconds in a large
     /// database.
@@ -121,8 +123,7 @@ enum Command {
     /// Watch the locks in a live table, with the stuck ones first.
     ///
     /// Samples the locks as `list` does, and shows for how long each has had the same holder and
-    /// how often that changed. Both are lower bounds. The key q quits. In a pipe, it prints each
-    /// sample as plain lines.
+    /// how often that changed. The key q quits. In a pipe, it prints each sample as plain lines.
     ///
     /// A holder is shown by its `owner` setting, or else by a random id such as #3fa1c09b77e2. Of
     /// several holders, the oldest is shown.

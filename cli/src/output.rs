@@ -118,7 +118,7 @@ pub fn print(bytes: &[u8]) -> Result<(), Exit> {
 }
 
 /// Whether this is a control character, or another character that breaks or reorders a line.
-fn is_unsafe(character: char) -> bool {
+pub fn is_unsafe(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

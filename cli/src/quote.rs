@@ -1,6 +1,12 @@
 //! Quotes arguments for commands that the user pastes into a shell.
 
+use crate::name::Name;
 use crate::output::escape;
+
+/// Quotes a lock's name as an argument of `who`, `list` or `unlock`.
+pub fn quote_name(name: &[u8]) -> String {
+    quote(Name::new(name).to_string().as_bytes())
+}
 
 /// Quotes `bytes` as one shell word. Bytes that can't be printed safely are written as `$'\ooo'`,
 /// which bash, zsh and ksh understand.

@@ -14,7 +14,7 @@ use redquorum::{Config, Risk, stray};
 
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::quote::quote;
+use crate::quote::{quote, quote_name};
 use crate::risk::AcceptedRisks;
 
 /// The library's default TTL.
@@ -171,11 +171,6 @@ impl Settings {
         }
     }
 
-    /// The key of a lock, without the hash tag that precedes the key on a cluster.
-    pub fn key(&self, name: &str) -> String {
-        format!("{}{name}", self.prefix_in_effect())
-    }
-
     /// A `redquorum unlock` command for the user to paste. The user's shell may have another
     /// directory and other variables than this process. So paths are absolute, and `--config`,
     /// `--masters` and `--key-prefix` are given even if they are empty.
@@ -205,7 +200,7 @@ impl Settings {
             Variable::TlsKeyFile,
         ];
         let files = files.map(|variable| (variable, absolute(variable)));
-        let mut words = vec!["redquorum unlock".to_owned(), quote(name)];
+        let mut words = vec!["redquorum unlock".to_owned(), quote_name(name)];
         words.extend(
             flags
                 .into_iter()

@@ -10,7 +10,7 @@ pub(crate) use self::tie::TieBreak;
 use self::timeouts::vote_timeout;
 use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms};
 use crate::error::LockError;
-use crate::format::token::Token;
+use crate::format::token::{Label, Token};
 use crate::lease::target::Target;
 use crate::master::{Action, Command};
 use crate::round::claim::Claim;
@@ -77,7 +77,11 @@ pub(crate) async fn run(
 pub(crate) fn send_to_all(target: &Target<'_>, take: Action) -> Box<Claim> {
     let masters = &target.masters;
     let is_shared = matches!(take, Action::TakeShared(..));
-    let mut token = Token::fresh(masters.name, masters.settings.owner.as_deref(), is_shared);
+    let label = masters.settings.owner.as_deref().map(|owner| {
+        let now = masters.clock.wall_time();
+        Label::new(owner, &masters.process, now, target.is_leader)
+    });
+    let mut token = Token::fresh(masters.name, label, is_shared);
     if target.is_leader {
         token = token.into_leader();
     }

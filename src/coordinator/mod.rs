@@ -27,6 +27,7 @@ use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
 use self::watches::Watches;
 use crate::core::{MasterSet, Ttl};
+use crate::format::origin::Process;
 use crate::format::token::ClientName;
 use crate::master::{ConnectionOwner, Fault, Listener, Master, Need, Opener};
 #[cfg(feature = "metrics")]
@@ -105,7 +106,8 @@ pub(crate) struct Masters {
     /// [`Activity::users`] of the process that opened these connections. It is here because
     /// [`Coordinator::activity`] costs a system call.
     pub(crate) users: TaskTracker,
-    pid: u32,
+    /// The process that opened these connections.
+    pub(crate) process: Process,
 }
 
 impl Coordinator {
@@ -244,7 +246,7 @@ impl Coordinator {
             active: ActiveRequests::default(),
             known_locks: RecentCache::default(),
             users: self.activity().users.clone(),
-            pid: process::id(),
+            process: Process::current(),
         }
     }
 
@@ -280,7 +282,7 @@ impl Masters {
     /// a system call. A `pthread_atfork` handler would be faster, but would miss `_Fork` and
     /// `clone`, and the child would then release its parent's locks (S17).
     pub(crate) fn is_forked(&self) -> bool {
-        self.pid != process::id()
+        self.process.pid != process::id()
     }
 
     /// Spawns a task on the connections' runtime. A shutdown waits for it.

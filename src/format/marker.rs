@@ -70,6 +70,15 @@ pub(crate) fn job_of(resource: &[u8]) -> Option<&[u8]> {
     lock_of_helper_key(parts.next().filter(|_| is_marker)?, "once")
 }
 
+/// The length and the nominal start of the period, if this resource is a [`periodic`] marker.
+pub fn period_of(resource: &[u8]) -> Option<(Duration, Duration)> {
+    let prefix = common_prefix(job_of(resource)?);
+    let numbers = str::from_utf8(resource.strip_prefix(&*prefix)?).ok()?;
+    let (period, start) = numbers.split_once(':')?;
+    let time = |millis: &str| millis.parse().ok().map(Duration::from_millis);
+    Some((time(period)?, time(start)?))
+}
+
 /// The run's name as text, if this resource is a [`named`] marker.
 pub fn run_name(resource: &[u8]) -> Option<String> {
     let prefix = common_prefix(job_of(resource)?);

@@ -13,6 +13,7 @@
 pub(crate) mod key;
 pub(crate) mod ledger;
 pub mod marker;
+pub(crate) mod origin;
 pub(crate) mod permits;
 pub(crate) mod slot;
 pub(crate) mod swap;

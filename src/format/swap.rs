@@ -1,9 +1,10 @@
-//! The command that hands a lock over, in either direction.
+//! The command that hands a lock over, in either direction, or adds a run's result to its marker.
 
 use std::time::Duration;
 
 use uuid::{Builder, Uuid, Version};
 
+use super::origin::{RunResult, with_result};
 use super::token::Token;
 use crate::core::Ttl;
 use crate::runtime::random;
@@ -53,7 +54,7 @@ impl TicketId {
     }
 }
 
-/// Exchanges the token of a command and the value of a ticket.
+/// Exchanges the token of a command and another value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Swap {
     /// Replaces the token with the ticket. This grants no lease, so masters in quarantine take
@@ -62,6 +63,8 @@ pub(crate) enum Swap {
     /// Replaces the ticket with the token, and applies the minimum hold, if any. A separate round
     /// for the hold could fail after the ticket is spent.
     Resume(TicketId, Option<Ttl>),
+    /// Adds the result of a run to its committed marker, which is the command's token.
+    Finish(RunResult),
 }
 
 impl Swap {
@@ -71,6 +74,10 @@ impl Swap {
         match self {
             Self::Detach(ticket) => (token, ticket.value()),
             Self::Resume(ticket, _) => (ticket.value(), token),
+            Self::Finish(result) => {
+                let finished = with_result(&token, Some(result));
+                (token, finished)
+            }
         }
     }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::value::{self, Value, ValueState};
+use super::origin::{self, RunResult, StoredOrigin};
+use super::value::{self, MAX_VALUE_LEN, Value, ValueState};
 use super::{key, marker, permits};
 use crate::core::is_helper_key;
 
@@ -29,6 +30,30 @@ proptest! {
         prop_assert_eq!(value.client_name, Some(&*process));
         prop_assert_eq!(value.state == ValueState::Held, !is_kept);
         prop_assert_eq!(Value::is_committed(text.as_bytes()), is_kept);
+    }
+
+    #[test]
+    fn an_origin_is_read_as_it_was_written_with_any_host_and_owner(
+        owner in "([]\\[,@:1]|[ -~]){1,64}",
+        host in "([] ,@:]|\\PC){0,80}",
+        millis in 0..10_000_000_000_000_u64,
+        pid: u32,
+        uuid in UUID,
+    ) {
+        let since = Duration::from_millis(millis);
+        let host = &origin::storable_host(&host);
+        let origin = StoredOrigin { since, pid, host, result: None };
+        let started = format!("{origin}{owner}:0123456789ab{uuid}-kept");
+        let results = [None, Some(RunResult::Succeeded), Some(RunResult::Failed)];
+        let values = origin::values_of_marker(&started);
+        prop_assert_eq!(values.len(), results.len());
+        for (text, result) in values.iter().zip(results) {
+            prop_assert!(text.len() <= MAX_VALUE_LEN && Value::is_committed(text.as_bytes()));
+            let value = Value::parse(text).unwrap();
+            prop_assert_eq!(value.origin, Some(StoredOrigin { result, ..origin }));
+            prop_assert_eq!(value.owner, Some(&*owner));
+            prop_assert_eq!(&origin::values_of_marker(text), &values);
+        }
     }
 
     #[test]
@@ -69,6 +94,15 @@ proptest! {
         prop_assert_eq!(marker::run_name(&named), Some(run));
         let periodic = marker::periodic(job.as_bytes(), period, period);
         prop_assert_eq!(marker::run_name(&periodic), None);
+    }
+
+    #[test]
+    fn only_a_periodic_marker_has_a_period(job in NAME, run in NAME, period: u64, start: u64) {
+        let [period, start] = [period, start].map(Duration::from_millis);
+        let periodic = marker::periodic(job.as_bytes(), period, start);
+        prop_assert_eq!(marker::period_of(&periodic), Some((period, start)));
+        let named = marker::named(job.as_bytes(), run.as_bytes());
+        prop_assert_eq!(marker::period_of(&named), None);
     }
 
     #[test]

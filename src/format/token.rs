@@ -1,12 +1,54 @@
 //! Lock tokens and client names.
 
 use std::fmt;
+use std::fmt::Write;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use uuid::Builder;
 
-use super::value::LEADER_DIGITS;
+use super::origin::{Process, StoredOrigin};
+use super::value::{LEADER_DIGITS, MAX_VALUE_LEN};
 use crate::runtime::random;
+
+/// What precedes the digits in the token of a client that has an owner.
+#[derive(Clone, Copy)]
+pub(crate) struct Label<'a> {
+    origin: Option<StoredOrigin<'a>>,
+    owner: &'a str,
+}
+
+impl<'a> Label<'a> {
+    /// The label of a token that `process` draws at the wall-clock time `now`.
+    ///
+    /// Followers reach their leader at its label, and a client that does not know origins would take
+    /// one for a part of that address. So a leader's label has no origin, unless the owner itself
+    /// would be read as one.
+    pub(crate) fn new(
+        owner: &'a str,
+        process: &'a Process,
+        now: Duration,
+        is_leader: bool,
+    ) -> Self {
+        let has_origin = !is_leader || StoredOrigin::split(owner).is_some();
+        let origin = has_origin.then_some(StoredOrigin {
+            since: now,
+            pid: process.pid,
+            host: &process.host,
+            result: None,
+        });
+        Self { origin, owner }
+    }
+
+    fn before(self, digits: &str) -> String {
+        let mut text = String::with_capacity(MAX_VALUE_LEN);
+        if let Some(origin) = self.origin {
+            write!(text, "{origin}").expect("a string takes any text");
+        }
+        text.extend([self.owner, ":", digits]);
+        text
+    }
+}
 
 /// Identifies the holder of a lock: `[label:]<client name><32 hexadecimal digits>`. The digits have
 /// 122 random bits from the operating system, or 98 in an election, fresh for every attempt (S4).
@@ -21,7 +63,11 @@ pub(crate) struct Token {
 }
 
 impl Token {
-    pub(crate) fn fresh(client_name: ClientName, label: Option<&str>, is_shared: bool) -> Self {
+    pub(crate) fn fresh(
+        client_name: ClientName,
+        label: Option<Label<'_>>,
+        is_shared: bool,
+    ) -> Self {
         #[cfg(redquorum_break)]
         if crate::core::broken::is_broken("fresh-tokens") {
             return Self::stale(is_shared);
@@ -33,7 +79,7 @@ impl Token {
         let text = as_text(&text);
         let text = match label {
             None => text.into(),
-            Some(label) => format!("{label}:{text}").into(),
+            Some(label) => label.before(text).into(),
         };
         Self { text, is_shared }
     }

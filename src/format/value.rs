@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use super::origin::StoredOrigin;
+
 pub(super) const MIN_HOLD_SUFFIX: &str = "-kept";
 pub(super) const TICKET_SUFFIX: &str = "-ticket";
 
@@ -36,8 +38,10 @@ pub(crate) fn parse_stamp(value: &[u8]) -> Option<Duration> {
     is_stamp.then(|| Duration::from_micros(micros))
 }
 
-/// A parsed lock value: `[owner:][client name]uuid[-kept|-ticket]`. The owner may contain colons.
+/// A parsed lock value: `[[origin]owner:][client name]uuid[-kept|-ticket]`. The owner may contain
+/// colons.
 pub(crate) struct Value<'a> {
+    pub(crate) origin: Option<StoredOrigin<'a>>,
     pub(crate) owner: Option<&'a str>,
     pub(crate) client_name: Option<&'a str>,
     pub(crate) state: ValueState,
@@ -70,8 +74,10 @@ impl<'a> Value<'a> {
             _ => return None,
         };
         let is_uuid = "48".contains(&uuid[12..13]) && "89ab".contains(&uuid[16..17]);
+        let (origin, label) = owner.and_then(StoredOrigin::split).unzip();
         is_uuid.then_some(Self {
-            owner,
+            origin,
+            owner: label.or(owner),
             client_name,
             state,
         })

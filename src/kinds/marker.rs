@@ -3,19 +3,22 @@
 //!
 //! By default, the marker is first acquired on a quorum like a lock, and is then *pending*. Just
 //! before the run, the marker is *committed*. With `until_success`, a committed marker is written
-//! after the run instead. In this file, `job` is the lease of the job's lock.
+//! after the run instead. A client with an owner also writes the run's result into the marker, for
+//! operators. No decision depends on the result. In this file, `job` is the lease of the job's lock.
 
 use std::slice;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::coordinator::{Coordinator, Masters};
-use crate::core::{AcquireRound, MasterSet, Refusal, Ttl, Vote};
+use crate::core::{AcquireRound, MasterSet, Moment, Refusal, Ttl, Vote};
 use crate::error::LockError;
 use crate::error::report::RoundReport;
+use crate::format::origin::{RunResult, with_result};
 use crate::format::swap::{Swap, TicketId};
 use crate::format::token::Token;
 use crate::lease::target::Target;
@@ -182,7 +185,7 @@ impl PendingMarker {
         self,
         marker: &Marker,
         job: &Arc<LeaseState>,
-    ) -> Result<(), LockError> {
+    ) -> Result<Arc<CommittedMarker>, LockError> {
         let Self {
             claim,
             commit_timeout,
@@ -223,6 +226,12 @@ impl PendingMarker {
         }
         undo.cancel();
         commit.make_final();
+        let committed = Arc::new(CommittedMarker {
+            key: key.clone(),
+            value: Token::stored(&value, false),
+            expires_at,
+            has_failed: AtomicBool::new(false),
+        });
 
         let copy_to = move |masters: &Arc<Masters>, recipients| {
             let life = expires_at.since(masters.clock.now());
@@ -235,7 +244,44 @@ impl PendingMarker {
         // restart, the marker is put back too.
         let hook = move |masters: &_, master| copy_to(masters, MasterSet::only(master));
         job.set_repair_hook(hook);
-        Ok(())
+        Ok(committed)
+    }
+}
+
+/// The marker of a run that has started.
+pub(crate) struct CommittedMarker {
+    key: Arc<[u8]>,
+    value: Token,
+    expires_at: Moment,
+    has_failed: AtomicBool,
+}
+
+impl CommittedMarker {
+    pub(crate) fn mark_as_failed(&self) {
+        self.has_failed.store(true, Ordering::Relaxed);
+    }
+
+    /// Adds the run's result to the marker, in the background: a success, unless the run is marked as
+    /// failed. Only an existing copy is replaced, so a marker that an operator has removed stays
+    /// removed. A master that misses the command keeps the marker without the result.
+    pub(crate) fn record_result(&self, job: &LeaseState) {
+        // The result is a part of the value's origin, which only a client with an owner writes. And
+        // a forked child must not change its parent's marker (S17).
+        if job.masters().settings.owner.is_none() || job.masters().is_forked() {
+            return;
+        }
+        let masters = job.claim().live_masters();
+        let Ok(life) = Ttl::new(self.expires_at.since(masters.clock.now())) else {
+            return;
+        };
+        let result = if self.has_failed.load(Ordering::Relaxed) {
+            RunResult::Failed
+        } else {
+            RunResult::Succeeded
+        };
+        let swap = Action::Swap(life, Swap::Finish(result));
+        let command = Command::new(swap, self.key.clone(), self.value.clone());
+        Replies::send(&masters, &command).settle_in_background();
     }
 }
 
@@ -327,7 +373,7 @@ fn replace_copies(
 pub(crate) async fn record_success(marker: &Marker, job: &LeaseState) -> Result<(), RoundReport> {
     let claim = job.claim();
     let began = Instant::now();
-    let value = claim.token().min_hold_value();
+    let value = with_result(&claim.token().min_hold_value(), Some(RunResult::Succeeded));
     let ttl = claim.ttl().as_duration();
     // If the marker's lifetime is already over, no request competes for its period any more, and
     // nothing needs to be written.

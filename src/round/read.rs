@@ -78,6 +78,15 @@ impl<'a> Reading<'a> {
         self.quorum.is_met_by(self.answers.len())
     }
 
+    /// The masters that have answered or failed.
+    pub(crate) fn finished(&self) -> MasterSet {
+        let mut masters = self.masters_with_only(|_| true);
+        for (master, _) in &self.faults {
+            masters.insert(*master);
+        }
+        masters
+    }
+
     /// Whether each key has a verdict that the pending masters can't change.
     pub(crate) fn is_decided(&self) -> bool {
         self.views().all(|view| {

@@ -26,6 +26,7 @@ pub(crate) mod ending;
 pub(crate) mod exit;
 pub(crate) mod flush;
 pub(crate) mod gate;
+pub(crate) mod host;
 pub(crate) mod incident;
 pub(crate) mod limit;
 pub(crate) mod log;

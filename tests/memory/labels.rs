@@ -31,6 +31,8 @@ async fn a_label_comes_back_unchanged() {
         "a:-kept",
         &colons,
         &token,
+        "[::1] a",
+        "[1799107202000,4711@web-1]a",
     ];
     for label in addresses.into_iter().chain(odd) {
         let masters = masters::<3>();
@@ -135,4 +137,39 @@ async fn copies_that_have_missed_an_extension_do_not_shorten_the_stated_expiry()
     }
     let error = redlock(&masters).lock(KEY).try_once().await.unwrap_err();
     assert_contains!(error.to_string(), "its key expires in 60 s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_with_a_label_states_its_process_and_when_it_got_the_lock() {
+    let masters = masters::<3>();
+    let redlock = owned_by(&masters, "worker");
+    let _earlier = hold(&masters, ms(5_000)).await;
+    let origin_of = async |name| {
+        redlock.find(name).await.unwrap()[0].holders[0]
+            .origin
+            .clone()
+    };
+    assert_eq!(origin_of(KEY).await, None, "it has no label");
+    let _free = redlock.lock("free").await.unwrap();
+    let _waited_for = redlock.lock(KEY).await.unwrap();
+    tokio::time::sleep(ms(60_000)).await;
+
+    let first = origin_of("free").await.unwrap();
+    let second = origin_of(KEY).await.unwrap();
+    assert_eq!(
+        (second.pid, &second.host),
+        (std::process::id(), &first.host)
+    );
+    let later = second.since.duration_since(first.since).unwrap();
+    assert!((ms(4_000)..ms(7_000)).contains(&later), "{later:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaders_token_has_only_its_label_and_a_token_without_a_label_only_its_digits() {
+    let masters = masters::<1>();
+    let election = owned_by(&masters, "node-1:8080").election("leader");
+    let _leader = election.campaign().await.unwrap();
+    let value = masters[0].get("leader").unwrap();
+    assert_eq!(value.rsplit_once(':').unwrap().0, "node-1:8080");
+    assert_eq!(hold(&masters, ms(1_000)).await.token().len(), 44);
 }

@@ -1,5 +1,6 @@
 //! Who has a lock, and for how long nobody else gets it.
 
+use redquorum::overview::Markers;
 use redquorum::{Inspection, LockKind};
 use tokio::time::sleep;
 
@@ -103,4 +104,59 @@ async fn all_who_share_a_lock_are_found() {
         .collect();
     owners.sort();
     assert_eq!(owners, ["a", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_minority_gets_one_grace_for_the_whole_listing_and_is_named() {
+    let masters = masters::<3>();
+    let redlock = builder(&masters).ttl(ms(3_600_000)).build().unwrap();
+    let names = (0..5_000).map(|number| number.to_string());
+    let _held = redlock.lock_all(names).await.unwrap();
+    delay(&masters, &[5, 5, 5]);
+    let list = async || {
+        let began = tokio::time::Instant::now();
+        let overview = redlock.overview("", Markers::Listed, |_| {}).await.unwrap();
+        assert_eq!(overview.locks.len(), 5_000);
+        (began.elapsed(), overview.missing)
+    };
+    let (healthy, missing) = list().await;
+    assert_eq!(missing, []);
+    masters[2].delay(ms(20));
+    assert_eq!(list().await.1, [], "the grace covers a small difference");
+    // With the first delay it is left out while the keys are read, and with the second in the scan.
+    for each_way in [105, 900] {
+        masters[2].delay(ms(each_way));
+        let (took, missing) = list().await;
+        assert!(took <= 2 * healthy + ms(1_000), "{took:?}");
+        assert_eq!(missing.len(), 1);
+        assert_eq!((&*missing[0].address, &missing[0].fault), ("m3", &None));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_waits_for_a_slow_master_that_its_quorum_needs() {
+    let (masters, redlock) = masters_and_client::<3>();
+    let _held = redlock.lock(KEY).await.unwrap();
+    masters[0].kill();
+    masters[1].delay(ms(900));
+    assert_eq!(redlock.list("").await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_that_is_too_long_for_a_lock_is_refused_at_once() {
+    let masters = masters::<1>();
+    let redlock = builder(&masters).key_prefix("lock:").build().unwrap();
+    let longest = "x".repeat(8 * 1024 - 5);
+    let _held = redlock.lock(&longest).await.unwrap();
+    assert_eq!(redlock.find(&longest).await.unwrap().len(), 1);
+    let name = &(longest + "x");
+    let (found, listed, markers) = tokio::join!(
+        redlock.find(name),
+        redlock.list(name),
+        redlock.markers(name)
+    );
+    for error in [found, listed, markers].map(Result::unwrap_err) {
+        assert!(error.is_permanent() && error.invalid.is_some());
+        assert_contains!(error, "the name has 8193 bytes");
+    }
 }

@@ -9,11 +9,14 @@ use serde_json::json;
 
 use super::json::lock_json;
 use super::markers::ran_by;
+use super::missing::{missing_json, report_missing};
 use super::progress::ProgressLine;
-use super::text::{holder_names, label, time};
+use super::text::{describe_run, holder_names, label, process};
+use super::time::{age, time};
 use super::{refuse_cluster_nodes, time_left};
 use crate::exit::Exit;
-use crate::output::{Output, escape};
+use crate::name::Name;
+use crate::output::Output;
 use crate::settings::Settings;
 
 /// Limits the table of jobs, because a service may have a job for each order.
@@ -25,7 +28,7 @@ const WIDEST_COLUMN: usize = 60;
 #[derive(Args)]
 pub struct List {
     /// Only list locks and jobs whose name starts with this.
-    prefix: Option<String>,
+    prefix: Option<Name>,
     /// Show each marker of a run, instead of counting them by job. --json always does.
     #[arg(long)]
     markers: bool,
@@ -38,21 +41,38 @@ impl List {
         settings: &Settings,
         output: Output,
     ) -> Result<u8, Exit> {
+        redlock.check_name(self.prefix())?;
         let (overview, masters) = tokio::join!(self.read(redlock, output), redlock.masters());
         refuse_cluster_nodes(&masters)?;
-        let Overview { locks, jobs, .. } = overview?;
+        let Overview {
+            locks,
+            jobs,
+            missing,
+            ..
+        } = overview?;
         let is_empty = locks.is_empty() && jobs.is_empty();
         let mut json = json!({ "key_prefix": settings.prefix_in_effect() });
         let mut lines = Vec::new();
         // The output can be large, so build only the JSON or only the text.
         if output.json {
             json["locks"] = locks.iter().map(lock_json).collect();
+            json["missing_masters"] = missing_json(&missing);
         } else {
-            let heading = ["lock", "kind", "in use", "waiters", "time left", "holders"];
+            let heading = [
+                "lock",
+                "kind",
+                "in use",
+                "waiters",
+                "time left",
+                "age",
+                "process",
+                "holders",
+            ];
             lines.extend(table(heading, locks.iter().map(lock_row)));
             lines.extend(job_table(jobs));
         }
         output.result(json, lines)?;
+        report_missing(&missing, output);
         if is_empty {
             output.notice(self.describe_search(settings));
         }
@@ -72,8 +92,8 @@ impl List {
 
     fn describe_search(&self, settings: &Settings) -> String {
         let locks = match self.prefix() {
-            "" => "locks".to_owned(),
-            prefix => format!("locks whose name starts with {prefix:?}"),
+            [] => "locks".to_owned(),
+            prefix => format!("locks whose name starts with {:?}", Name::new(prefix)),
         };
         match settings.prefix_in_effect() {
             "" => format!("found no {locks} (no --key-prefix is set)"),
@@ -81,27 +101,32 @@ impl List {
         }
     }
 
-    fn prefix(&self) -> &str {
-        self.prefix.as_deref().unwrap_or_default()
+    fn prefix(&self) -> &[u8] {
+        self.prefix.as_ref().map_or(&[], Name::as_bytes)
     }
 }
 
-fn lock_row(lock: &LockInfo) -> [String; 6] {
+/// The age and the process are those of the oldest holder that states them.
+fn lock_row(lock: &LockInfo) -> [String; 8] {
     let mut kind = lock.kind.to_string();
     let mut holders = holder_names(&lock.holders);
     if let Some(holder) = ran_by(lock) {
         kind = "marker".to_owned();
-        holders = label(holder).to_owned();
+        holders = format!("{} ({})", label(holder), describe_run(lock, holder));
     } else if is_marker(&lock.resource) && lock.kind != LockKind::Permits {
         // This is a half-written marker or a lock with a marker's name. Both block the run.
         holders += " (blocks this run)";
     }
+    let origins = lock.holders.iter().flat_map(|holder| &holder.origin);
+    let oldest = origins.min_by_key(|origin| origin.since);
     [
-        name_cell(&lock.resource),
+        Name::new(&lock.resource).to_string(),
         kind,
         lock.holders.len().to_string(),
         lock.waiters.to_string(),
         time(time_left(lock)),
+        oldest.map_or("-".to_owned(), |origin| time(age(origin))),
+        oldest.map_or("-".to_owned(), process),
         holders,
     ]
 }
@@ -115,7 +140,7 @@ fn job_table(mut jobs: Vec<JobMarkers>) -> Vec<String> {
     let (shown, others) = jobs.split_at(jobs.len().min(JOBS_SHOWN));
     let rows = shown
         .iter()
-        .map(|job| [name_cell(&job.job), job.count.to_string()]);
+        .map(|job| [Name::new(&job.job).to_string(), job.count.to_string()]);
     let rest = (!others.is_empty()).then(|| {
         let markers: usize = others.iter().map(|job| job.count).sum();
         [format!("({} more)", others.len()), markers.to_string()]
@@ -124,11 +149,6 @@ fn job_table(mut jobs: Vec<JobMarkers>) -> Vec<String> {
     lines.extend(table(["job", "markers of runs"], rows.chain(rest)));
     lines.push("add --markers to show each marker".to_owned());
     lines
-}
-
-/// Escapes a resource's name. This must precede the layout, because escaping changes the width.
-fn name_cell(resource: &[u8]) -> String {
-    escape(&String::from_utf8_lossy(resource))
 }
 
 fn table<const N: usize>(

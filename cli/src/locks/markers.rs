@@ -1,18 +1,24 @@
 //! Finds the [markers](crate::once) of runs, which the library lists as locks.
 
-use redquorum::overview::is_marker;
-use redquorum::{HolderInfo, HolderState, LockInfo, Redlock};
+use std::time::Duration;
+
+use redquorum::overview::{Overview, is_marker};
+use redquorum::{HolderInfo, HolderState, LockInfo, Redlock, RunResult, marker};
 use serde_json::Value;
 
 use super::json::lock_json;
+use super::missing::{missing_json, report_missing};
 use super::progress::ProgressLine;
+use super::time::date;
+use crate::name::Name;
+use crate::once::label::is_tagged;
 use crate::output::Output;
 
 /// Finds a job's markers and adds them to `json`. The search scans the whole database, which can
 /// take many seconds. A failure only prints a notice, because the permission `+scan` is optional.
 pub async fn find_markers(
     redlock: &Redlock,
-    job: &str,
+    job: &Name,
     json: &mut Value,
     output: Output,
 ) -> Vec<LockInfo> {
@@ -21,11 +27,13 @@ pub async fn find_markers(
     let found = search.await;
     drop(line);
     match found {
-        Ok(markers) => {
+        Ok(Overview { locks, missing, .. }) => {
             if output.json {
-                json["markers"] = markers.iter().map(lock_json).collect();
+                json["markers"] = locks.iter().map(lock_json).collect();
+                json["missing_masters"] = missing_json(&missing);
             }
-            markers
+            report_missing(&missing, output);
+            locks
         }
         Err(error) => {
             output.notice(format!(
@@ -33,6 +41,7 @@ pub async fn find_markers(
                  +scan: {error}"
             ));
             json["markers"] = Value::Null;
+            json["missing_masters"] = Value::Null;
             json["markers_fault"] = error.to_string().into();
             Vec::new()
         }
@@ -50,4 +59,20 @@ pub fn ran_by(lock: &LockInfo) -> Option<&HolderInfo> {
     lock.holders
         .iter()
         .find(|holder| is_committed_marker(lock, holder))
+}
+
+/// How the run of a committed marker has ended: `succeeded`, `failed`, or `started` if the masters
+/// don't know.
+pub fn run_state(holder: &HolderInfo) -> String {
+    // A label with a tag shows --until-success, which writes a marker only after a success.
+    let is_until_success = holder.owner.as_deref().is_some_and(is_tagged);
+    let implied = is_until_success.then_some(RunResult::Succeeded);
+    let result = holder.run_result.or(implied);
+    result.map_or("started".to_owned(), |result| result.to_string())
+}
+
+/// The length of a periodic marker's period, and the date on which that begins.
+pub fn period(marker: &LockInfo) -> Option<(Duration, String)> {
+    let (length, start) = marker::period_of(&marker.resource)?;
+    Some((length, date(start)?))
 }

@@ -4,8 +4,10 @@ mod cluster;
 mod json;
 mod list;
 mod markers;
+mod missing;
 mod progress;
 mod text;
+mod time;
 mod unlock;
 mod who;
 
@@ -15,7 +17,9 @@ use redquorum::{HolderInfo, LockInfo};
 
 pub use self::cluster::refuse_cluster_nodes;
 pub use self::list::List;
-pub use self::text::{FOREIGN, holder_names, master_faults};
+pub use self::missing::{describe_missing_masters, missing_json};
+pub use self::text::{FOREIGN, holder_names, master_faults, process, short_id};
+pub use self::time::age;
 pub use self::unlock::Unlock;
 pub use self::who::Who;
 

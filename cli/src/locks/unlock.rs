@@ -4,27 +4,27 @@ use std::io::{self, IsTerminal};
 
 use clap::Args;
 use redquorum::overview::is_marker;
-use redquorum::{Holder, HolderState, Inspection, LockInfo, Redlock, marker};
-use serde_json::{Value, json};
+use redquorum::{Holder, HolderInfo, HolderState, Inspection, LockInfo, Redlock, marker};
 
-use super::json::holder_json;
+use super::json::{holder_json, name_json};
 use super::markers::{find_markers, ran_by};
-use super::text::{describe, label, master_faults, name_and_key};
+use super::text::{describe, label, master_faults, name_and_key, short_id};
 use super::{holders, refuse_cluster_nodes};
 use crate::exit::Exit;
-use crate::output::{Output, print_lines};
+use crate::name::Name;
+use crate::output::{Output, escape, print_lines};
 use crate::settings::Settings;
 use crate::stderr;
 
 #[derive(Args)]
 pub struct Unlock {
     /// Name of the lock, as `list` shows it.
-    name: String,
+    name: Name,
     /// Remove the marker of this --once run instead of the lock, so that the job can run again for
     /// that name.
     #[arg(long, value_name = "RUN")]
-    once: Option<String>,
-    /// Remove only the holder with this label or token.
+    once: Option<Name>,
+    /// Remove only the holder with this label or token, or the id that `top` shows.
     #[arg(long)]
     holder: Option<String>,
     /// Don't ask for confirmation.
@@ -61,9 +61,9 @@ impl Unlock {
         if !output.json {
             print_lines([line])?;
         }
-        let shown: Value = holders(&locks).map(holder_json).collect();
-        let key = settings.key(name);
-        let mut json = json!({ "lock": name, "key": key, "holders": shown, "removed": removed });
+        let mut json = name_json(name, settings);
+        json["holders"] = holders(&locks).map(holder_json).collect();
+        json["removed"] = removed.into();
         let markers = find_markers(redlock, &self.name, &mut json, output).await;
         let (named, others): (Vec<_>, Vec<_>) = markers.into_iter().partition(is_named_run);
         let mut lines = Vec::from_iter(others.iter().map(|marker| {
@@ -81,25 +81,21 @@ impl Unlock {
     }
 
     /// The name of the lock or marker to remove.
-    fn target(&self) -> Result<String, Exit> {
-        match self.once.as_deref() {
+    fn target(&self) -> Result<Name, Exit> {
+        match self.once.as_ref().map(Name::as_bytes) {
             None => Ok(self.name.clone()),
-            Some("") => Err(Exit::Usage(
+            Some([]) => Err(Exit::Usage(
                 "the name of the run is empty; nothing was removed".to_owned(),
             )),
-            Some(run) => {
-                let marker = marker::named(self.name.as_bytes(), run.as_bytes());
-                Ok(String::from_utf8_lossy(&marker).into_owned())
-            }
+            Some(run) => Ok(Name::new(&marker::named(self.name.as_bytes(), run))),
         }
     }
 
-    async fn find(&self, redlock: &Redlock, name: &str) -> Result<Vec<LockInfo>, Exit> {
-        let mut locks = redlock.find(name).await?;
+    async fn find(&self, redlock: &Redlock, name: &Name) -> Result<Vec<LockInfo>, Exit> {
+        let mut locks = redlock.find(name.as_bytes()).await?;
         if let Some(wanted) = self.holder.as_ref().filter(|_| !locks.is_empty()) {
             for lock in &mut locks {
-                lock.holders
-                    .retain(|holder| label(holder) == wanted || holder.token == *wanted);
+                lock.holders.retain(|holder| is_called(holder, wanted));
             }
             if holders(&locks).next().is_none() {
                 return Err(Exit::Usage(format!(
@@ -134,20 +130,27 @@ impl Unlock {
     }
 }
 
+/// Whether `text` is a holder's label or token, as it is stored or as the command prints it.
+fn is_called(holder: &HolderInfo, text: &str) -> bool {
+    let label = label(holder);
+    [label, &escape(label), &holder.token].contains(&text)
+        || short_id(holder).is_some_and(|id| id == text)
+}
+
 /// Says why `unlock` has found nothing to remove. Fails if the key holds another program's value.
 async fn describe_missing(
     redlock: &Redlock,
-    name: &str,
+    name: &Name,
     settings: &Settings,
 ) -> Result<String, Exit> {
     let masters = redlock.masters().await;
     refuse_cluster_nodes(&masters)?;
-    let key = settings.key(name);
+    let key = name.key(settings);
     let foreign = Exit::Usage(format!(
         "the key {key:?} exists but is not a redquorum lock; nothing was removed"
     ));
     let sought = name_and_key(name, settings);
-    match redlock.inspect(name).await {
+    match redlock.inspect(name.as_bytes()).await {
         Inspection::Free => Ok(format!("nobody has {sought}")),
         Inspection::Held(holders) if !holders.iter().any(Holder::is_foreign) => Ok(format!(
             "removed nothing: {name:?} was free, and has been taken meanwhile"
@@ -163,10 +166,10 @@ async fn describe_missing(
 /// Whether foreign values are the reason why the voting masters disagree about the key. If tokens of
 /// ours were the reason, `find` would show them as leftovers. The key is read anew, because the
 /// masters also disagree for a moment while a lock changes hands.
-async fn has_foreign_values(redlock: &Redlock, name: &str) -> Result<bool, Exit> {
+async fn has_foreign_values(redlock: &Redlock, name: &Name) -> Result<bool, Exit> {
     let (locks, inspection) = tokio::join!(
         redlock.find_without_permits(name.as_bytes()),
-        redlock.inspect(name)
+        redlock.inspect(name.as_bytes())
     );
     Ok(locks?.is_empty() && inspection == Inspection::Unclear)
 }

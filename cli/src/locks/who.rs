@@ -6,16 +6,18 @@ use clap::Args;
 use redquorum::{
     AdminError, Fault, Holder, HolderState, Inspection, LockInfo, MasterStates, Redlock,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::json::{holder_json, inspected_json};
+use super::json::{holder_json, inspected_json, name_json};
 use super::markers::{find_markers, ran_by};
-use super::text::{FOREIGN, describe, master_faults, name_and_key, time};
+use super::text::{FOREIGN, describe, master_faults, name_and_key};
+use super::time::time;
 use super::{holders, refuse_cluster_nodes, time_left};
 use crate::exit::Exit;
+use crate::name::Name;
 use crate::once::label::untagged;
 use crate::output::{Output, json_line, print, print_lines};
-use crate::quote::quote;
+use crate::quote::quote_name;
 use crate::settings::Settings;
 
 /// Limits the text output, because a job can have thousands of markers. JSON lists all markers.
@@ -23,8 +25,8 @@ const MARKERS_SHOWN: usize = 10;
 
 #[derive(Args)]
 pub struct Who {
-    /// Name of the lock.
-    name: String,
+    /// Name of the lock, as `list` shows it.
+    name: Name,
 }
 
 #[derive(Default)]
@@ -43,7 +45,8 @@ impl Who {
         output: Output,
     ) -> Result<u8, Exit> {
         let name = &self.name;
-        let mut json = json!({ "lock": name, "key": settings.key(name) });
+        redlock.check_name(name.as_bytes())?;
+        let mut json = name_json(name, settings);
         // The search for markers can take long. Run the search before reading the holders or after
         // printing them, so that the printed holders are current.
         if output.json {
@@ -64,7 +67,7 @@ impl Who {
     }
 
     async fn read(&self, redlock: &Redlock, settings: &Settings, output: Output) -> WhoReport {
-        let find_error = match redlock.find(&self.name).await {
+        let find_error = match redlock.find(self.name.as_bytes()).await {
             Ok(locks) if !locks.is_empty() => return WhoReport::found(&locks),
             found => found.err(),
         };
@@ -84,10 +87,10 @@ impl Who {
         settings: &Settings,
         output: Output,
     ) -> WhoReport {
-        let key = settings.key(&self.name);
+        let key = self.name.key(settings);
         let sought = name_and_key(&self.name, settings);
         let mut answer = WhoReport::default();
-        match redlock.inspect(&self.name).await {
+        match redlock.inspect(self.name.as_bytes()).await {
             Inspection::Free => answer.lines.push(format!("nobody has {sought}")),
             Inspection::Held(holders) => {
                 for holder in &holders {
@@ -122,7 +125,7 @@ impl Who {
             lines.push(format!(
                 "and {} more; `redquorum list --markers {}` shows all",
                 others.len(),
-                quote(self.name.as_bytes())
+                quote_name(self.name.as_bytes())
             ));
         }
         lines
@@ -189,7 +192,7 @@ impl WhoReport {
     }
 }
 
-fn describe_inspected(name: &str, key: &str, holder: &Holder) -> String {
+fn describe_inspected(name: &Name, key: &Name, holder: &Holder) -> String {
     let left = time(holder.remaining);
     if holder.is_foreign() {
         return format!("the key {key:?} holds {FOREIGN} for another {left} at least");

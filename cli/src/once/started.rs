@@ -72,6 +72,9 @@ impl StartedRun<'_> {
         let run = self.run.clone();
         let has_marker = !job.flags.until_success;
         let has_succeeded = ending == ProgramEnd::Exited(0);
+        if !has_succeeded {
+            run.mark_as_failed();
+        }
         if let ProgramEnd::Cancelled(signal) = ending {
             output.with_all_notices().notice(format!(
                 "the job got {signal}, so its run is no success, although the program exited with 0"

@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 
 use super::history::{Hold, Row};
 use super::view::Dashboard;
+use crate::locks::missing_json;
+use crate::name::Name;
 use crate::status::master_json;
 
 /// `locks` is null after a failed sample, so that no program takes stale rows for current ones.
@@ -15,13 +17,16 @@ pub fn sample(time: &str, view: &Dashboard, states: &MasterStates) -> Value {
         "quorum": states.has_quorum(),
         "masters": states.masters().iter().map(master_json).collect::<Value>(),
         "fault": view.fault,
+        "missing_masters": table.map(|table| missing_json(&table.missing)),
         "locks": table.map(|table| table.rows.iter().map(row).collect::<Value>()),
     })
 }
 
 fn row(row: &Row) -> Value {
+    let name = Name::new(&row.name);
     json!({
-        "lock": String::from_utf8_lossy(&row.name),
+        "lock": name.lossy(),
+        "lock_escaped": name.to_string(),
         "kind": row.kind.to_string(),
         "state": row.state.name(),
         "changes": row.changes,
@@ -31,8 +36,11 @@ fn row(row: &Row) -> Value {
 }
 
 fn hold(hold: &Hold) -> Value {
+    let origin = hold.origin.as_ref();
     json!({
         "name": hold.holder,
+        "host": origin.map(|origin| &origin.host),
+        "pid": origin.map(|origin| origin.pid),
         "state": hold.state.to_string(),
         "age_seconds": hold.age.as_secs_f64(),
         "remaining_seconds": hold.remaining.as_secs_f64(),

@@ -1,8 +1,8 @@
 //! `top` shows a live table that distinguishes stuck locks from busy locks.
 //!
-//! The masters don't record when a lock was acquired. So `sampler` lists the locks repeatedly, and
-//! `history` compares these samples. `view` and `json` render the result, and `live` keeps the
-//! table on the `screen`.
+//! One listing does not show how often a lock changes hands, nor the age of a holder without a
+//! label. So `sampler` lists the locks repeatedly, and `history` compares these samples. `view` and
+//! `json` render the result, and `live` keeps the table on the `screen`.
 
 mod history;
 mod json;
@@ -13,11 +13,13 @@ mod screen;
 mod text;
 mod view;
 
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::num::NonZeroU64;
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use redquorum::Redlock;
 
 use self::history::StatusRules;
@@ -26,6 +28,7 @@ use self::view::{Dashboard, Health};
 use crate::events;
 use crate::exit::Exit;
 use crate::locks::refuse_cluster_nodes;
+use crate::name::Name;
 use crate::output::{Output, json_line};
 use crate::resources::Shortage;
 use crate::settings::{self, Settings};
@@ -37,7 +40,7 @@ const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Args)]
 pub struct Top {
     /// Only show locks whose name starts with this.
-    prefix: Option<String>,
+    prefix: Option<Name>,
     /// Time between samples, at least 100ms. It grows if sampling would take over a fifth of the
     /// time.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = interval)]
@@ -51,8 +54,8 @@ pub struct Top {
     stuck_after: Duration,
     /// Locks whose name starts with this are held for ever on purpose, and never stuck. Elections
     /// don't need this. Can be repeated.
-    #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    leader: Vec<String>,
+    #[arg(long, value_name = "PREFIX", value_parser = non_empty_name())]
+    leader: Vec<Name>,
 }
 
 impl Top {
@@ -64,12 +67,13 @@ impl Top {
 
         let config = settings.config(output)?;
         let redlock = crate::client(&config)?;
-        let prefix = self.prefix.as_deref().unwrap_or_default();
+        let prefix = &self.prefix.clone().unwrap_or_default();
+        redlock.check_name(prefix.as_bytes())?;
         let rules = StatusRules {
             stuck_after: self.stuck_after,
             leaders: self.leader.clone(),
         };
-        let sampler = Sampler::new(&redlock, prefix, self.interval, rules);
+        let sampler = Sampler::new(&redlock, prefix.as_bytes(), self.interval, rules);
         let key_prefix = config.key_prefix.as_deref().unwrap_or_default();
         let view = Dashboard::new(key_prefix, prefix, &self.leader);
         match signals {
@@ -115,6 +119,10 @@ impl Top {
         }
         last_error.map_or(Ok(0), |error| Err(error.into()))
     }
+}
+
+fn non_empty_name() -> impl TypedValueParser<Value = Name> {
+    NonEmptyStringValueParser::new().map(|text| OsString::from(text).into())
 }
 
 fn interval(text: &str) -> Result<Duration, String> {

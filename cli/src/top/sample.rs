@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use redquorum::{HolderInfo, HolderState, LockInfo, LockKind};
+use redquorum::{HolderInfo, HolderState, LockInfo, LockKind, Origin};
 use tokio::time::Instant;
 
+use crate::locks::{age, short_id};
 use crate::once::label::untagged;
-
-/// A token without a label starts with the client's random name, which has this many digits.
-const CLIENT_NAME_DIGITS: usize = 12;
 
 /// When a listing ran. Each lock was read at an unknown moment in between.
 #[derive(Clone, Copy)]
@@ -31,6 +29,9 @@ pub struct Holder {
     /// Identifies one acquisition. The token is never shown, as it may be an application's value.
     pub token: String,
     pub name: String,
+    pub origin: Option<Origin>,
+    /// For how long the holder says that it has had the lock. Zero if it does not say.
+    pub stated_age: Duration,
     pub state: HolderState,
     pub remaining: Duration,
 }
@@ -51,13 +52,14 @@ impl From<&HolderInfo> for Holder {
     fn from(holder: &HolderInfo) -> Self {
         let name = match &holder.owner {
             Some(owner) => untagged(owner).to_owned(),
-            None if holder.is_foreign() => "unknown".to_owned(),
-            None => format!("#{:.CLIENT_NAME_DIGITS$}", holder.token),
+            None => short_id(holder).unwrap_or_else(|| "unknown".to_owned()),
         };
         Self {
             // A minimum hold appends this suffix to the token, but the holder stays the same.
             token: holder.token.trim_end_matches("-kept").to_owned(),
             name,
+            origin: holder.origin.clone(),
+            stated_age: holder.origin.as_ref().map(age).unwrap_or_default(),
             state: holder.state,
             remaining: holder.remaining,
         }

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use redquorum::overview::Markers;
+use redquorum::overview::{Markers, MissingMaster};
 use redquorum::{AdminError, Redlock};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -18,6 +18,7 @@ const SUSPENSION_THRESHOLD: Duration = Duration::from_millis(500);
 
 pub struct Table {
     pub rows: Vec<Row>,
+    pub missing: Vec<MissingMaster>,
     pub sampled_at: Instant,
     /// The time from the start of this sample to the start of the next sample.
     pub period: Duration,
@@ -25,7 +26,7 @@ pub struct Table {
 
 pub struct Sampler<'a> {
     redlock: &'a Redlock,
-    prefix: &'a str,
+    prefix: &'a [u8],
     pace: ListingPacer,
     history: SampleHistory,
 }
@@ -33,7 +34,7 @@ pub struct Sampler<'a> {
 impl<'a> Sampler<'a> {
     pub fn new(
         redlock: &'a Redlock,
-        prefix: &'a str,
+        prefix: &'a [u8],
         interval: Duration,
         rules: StatusRules,
     ) -> Self {
@@ -59,11 +60,13 @@ impl<'a> Sampler<'a> {
         let listing = self
             .redlock
             .overview(self.prefix, Markers::CountedByName, |_| {});
-        let locks = self.pace.measure(listing).await?.locks;
+        let overview = self.pace.measure(listing).await?;
+        self.pace.discount(overview.waited_for_minority);
         let end = Instant::now();
-        let locks = locks.into_iter().map(Lock::from);
+        let locks = overview.locks.into_iter().map(Lock::from);
         Ok(Table {
             rows: self.history.record(SampleSpan { start, end }, locks),
+            missing: overview.missing,
             sampled_at: end,
             period: self.pace.period(),
         })
@@ -112,6 +115,14 @@ impl ListingPacer {
         self.last_end = Some(Instant::now());
         output
     }
+
+    /// Shortens the pause after a listing that was `idle` for a part of its time, as when it waited
+    /// for a slow master. The other masters had no load then.
+    fn discount(&mut self, idle: Duration) {
+        let busy = self.last_duration.saturating_sub(idle);
+        let least = self.interval.saturating_sub(self.last_duration);
+        self.pause = self.pause.min(busy * PAUSE_TO_LISTING_RATIO).max(least);
+    }
 }
 
 /// Measures how long the listing takes, leaving out suspensions of the process. Otherwise an hour
@@ -155,6 +166,14 @@ mod tests {
             pace.measure(sleep(2 * SECOND)).await;
             assert_eq!(pace.period(), period * SECOND);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_a_slow_master_does_not_count_as_load() {
+        let mut pace = ListingPacer::new(SECOND, 5 * SECOND);
+        pace.measure(sleep(Duration::from_millis(1_100))).await;
+        pace.discount(SECOND);
+        assert_eq!(pace.period(), Duration::from_millis(1_500));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,25 +1,10 @@
-//! Formats names and times for the cells of a table.
+//! Formats times, and shortens texts, for the cells of a table.
 
 use std::time::Duration;
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-use crate::output::escape;
-
 const ELLIPSIS: &str = "..";
-
-/// Escapes control characters, and bytes that are not UTF-8, so that binary names stay distinct.
-pub fn printable(name: &[u8]) -> String {
-    name.utf8_chunks()
-        .map(|chunk| {
-            format!(
-                "{}{}",
-                escape(chunk.valid()),
-                chunk.invalid().escape_ascii()
-            )
-        })
-        .collect()
-}
 
 /// Formats a duration with its two largest units, rounded down, as in `1h05m`.
 pub fn time(duration: Duration) -> String {

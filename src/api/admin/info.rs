@@ -2,12 +2,15 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thiserror::Error;
 
+use crate::error::InvalidRequest;
 use crate::error::report::RoundReport;
+use crate::format::origin::{RunResult, StoredOrigin};
 use crate::format::value::Value;
+use crate::master::Fault;
 
 /// A lock or semaphore in use; see [`Redlock::list`](crate::Redlock::list).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +47,13 @@ pub enum LockKind {
 pub struct HolderInfo {
     /// The holder's [label](crate::Builder::owner), if any. Escape the label before printing.
     pub owner: Option<String>,
+    /// Which process holds the lock, and since when. `None` unless the holder has a label, and also
+    /// for the leader of an election and for a client older than 0.2.0.
+    pub origin: Option<Origin>,
+    /// How the run has ended, if this is the [marker](crate::Redlock::markers) of a run. `None` if
+    /// the run is still going on, if it ended without a result, as in a crash or a panic, or if the
+    /// marker has no [`origin`](Self::origin).
+    pub run_result: Option<RunResult>,
     /// The value of the lock's key on the masters.
     pub token: String,
     /// The time until the lock expires, unless the holder extends it.
@@ -75,6 +85,31 @@ impl HolderInfo {
     }
 }
 
+/// The process that has acquired a lock, or started the run of a marker, as that process has stated
+/// it; see [`HolderInfo::origin`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Origin {
+    /// The name of the process's host or container: at most 64 printable ASCII characters. It is
+    /// empty if the holder's system does not tell it.
+    pub host: String,
+    /// The process's id on that host, or in that container.
+    pub pid: u32,
+    /// When the lock was acquired, by the holder's clock and in whole milliseconds. An extension
+    /// does not change it.
+    pub since: SystemTime,
+}
+
+impl Origin {
+    pub(super) fn new(stored: StoredOrigin<'_>) -> Self {
+        Self {
+            host: stored.host.to_owned(),
+            pid: stored.pid,
+            since: UNIX_EPOCH + stored.since,
+        }
+    }
+}
+
 /// Why a key is still on the masters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -92,24 +127,45 @@ pub enum HolderState {
     Leftover,
 }
 
-/// Too few masters answered to list or unlock.
+/// Too few masters answered to list or unlock, or the name is too long for a lock.
 #[derive(Clone, Debug, Error)]
-#[error("can't read or change the locks: {}", report.faults())]
+#[error("can't read or change the locks: {}", self.cause())]
 #[non_exhaustive]
 pub struct AdminError {
     /// How many masters must answer.
     pub needed: usize,
     /// Each master, with its fault.
     pub report: RoundReport,
+    /// What is wrong with the name, if the call was refused before any master was asked. The
+    /// `report` is then empty.
+    pub invalid: Option<Box<InvalidRequest>>,
 }
 
 impl AdminError {
-    /// Whether trying again can't help: the masters lack a permission or a command, or their
-    /// certificates are not trusted.
+    pub(super) fn no_quorum(needed: usize, report: RoundReport) -> Self {
+        Self {
+            needed,
+            report,
+            invalid: None,
+        }
+    }
+
+    /// Whether trying again can't help: the name is too long, the masters lack a permission or a
+    /// command, or their certificates are not trusted.
     pub fn is_permanent(&self) -> bool {
-        !self
-            .report
-            .has_quorum_despite(self.needed, |fault| !fault.is_permanent())
+        let may_pass = |fault: &Fault| !fault.is_permanent();
+        self.invalid.is_some() || !self.report.has_quorum_despite(self.needed, may_pass)
+    }
+
+    fn cause(&self) -> String {
+        match self.invalid.as_deref() {
+            Some(InvalidRequest::KeyTooLong { length, longest }) => format!(
+                "the name has {length} bytes with the key prefix, and no lock has more than \
+                 {longest}; check the name"
+            ),
+            Some(invalid) => invalid.to_string(),
+            None => self.report.faults(),
+        }
     }
 }
 

@@ -2,11 +2,15 @@
 
 use tokio::runtime::Handle;
 
+use super::grace::Grace;
 use super::overview::{Markers, Overview, Progress};
 use super::reader::LockLister;
 use super::scan::Search;
 use super::{AdminError, HolderInfo, LockInfo};
+use crate::api::execute::LONGEST_KEY;
 use crate::api::redlock::Redlock;
+use crate::error::InvalidRequest;
+use crate::error::report::RoundReport;
 use crate::format::value::Value;
 use crate::format::{key, marker, permits};
 
@@ -47,9 +51,14 @@ impl Redlock {
     ///
     /// Keys outside the key prefix are not read, and take only 0.07 times as long.
     ///
+    /// Once a quorum has finished, the other masters get one more second, and half of the time that
+    /// the quorum took. A master that needs longer is left out, as if it were down. That hides no
+    /// held lock, but it can hide a marker that no other master has.
+    ///
     /// # Errors
     ///
-    /// [`AdminError`] if no quorum answers. A master has two seconds for each command.
+    /// [`AdminError`] if no quorum answers. A master has two seconds for each command. The call
+    /// fails at once if its argument has more than 8 KiB with the key prefix, because no lock does.
     ///
     /// # Panics
     ///
@@ -74,6 +83,7 @@ impl Redlock {
         on_progress: impl Fn(Progress) + Sync,
     ) -> Result<Overview, AdminError> {
         let prefix = prefix.as_ref();
+        self.check_name(prefix)?;
         let has_prefix = |name: &[u8]| match key::semaphore_of(name) {
             Some((semaphore, _)) => semaphore.starts_with(prefix),
             None => {
@@ -87,7 +97,7 @@ impl Redlock {
             filter: &has_prefix,
             markers,
         };
-        let mut lister = LockLister::new(&masters).with_progress(&on_progress);
+        let mut lister = LockLister::new(&masters, Grace::short()).with_progress(&on_progress);
         lister.list(search).await
     }
 
@@ -107,17 +117,19 @@ impl Redlock {
     ///
     /// As for [`list`](Self::list), which also describes permissions, panics and cancel safety.
     pub async fn markers(&self, job: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
-        self.markers_with_progress(job.as_ref(), |_| {}).await
+        let overview = self.markers_with_progress(job.as_ref(), |_| {});
+        Ok(overview.await?.locks)
     }
 
-    /// For the `redquorum` command: like `markers`, but reports progress. `on_progress` must not
-    /// block.
+    /// For the `redquorum` command: like `markers`, but reports its progress and the missing
+    /// masters. `on_progress` must not block.
     #[doc(hidden)]
     pub async fn markers_with_progress(
         &self,
         job: &[u8],
         on_progress: impl Fn(Progress) + Sync,
-    ) -> Result<Vec<LockInfo>, AdminError> {
+    ) -> Result<Overview, AdminError> {
+        self.check_name(job)?;
         let name_prefix = marker::common_prefix(job);
         // The prefix alone is not enough, because another job's markers may start with
         // `name_prefix` too. So also check which job each marker belongs to.
@@ -130,12 +142,13 @@ impl Redlock {
             filter: &is_marker_of_job,
             markers: Markers::Listed,
         };
-        let mut lister = LockLister::new(&masters).with_progress(&on_progress);
-        Ok(lister.list(search).await?.locks)
+        let mut lister = LockLister::new(&masters, Grace::short()).with_progress(&on_progress);
+        lister.list(search).await
     }
 
     /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the
     /// name is free. The result has two entries if a lock and a semaphore have the same name.
+    /// Unlike `list`, the call waits for every master that answers.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), redquorum::AdminError> {
@@ -151,6 +164,7 @@ impl Redlock {
     /// As for [`list`](Self::list), which also describes panics and cancel safety.
     pub async fn find(&self, resource: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
         let resource = resource.as_ref();
+        self.check_name(resource)?;
         let semaphore = permits::semaphore(resource);
         // The size of a semaphore is stored nowhere, so read every permit that could exist.
         let names =
@@ -160,16 +174,36 @@ impl Redlock {
             .map(|name| self.coordinator.key(&name))
             .collect();
         let masters = self.coordinator.masters(&Handle::current());
-        LockLister::new(&masters).fetch_locks(&keys).await
+        let mut lister = LockLister::new(&masters, Grace::unlimited());
+        lister.fetch_locks(&keys).await
     }
 
     /// Like `find`, but reads only the lock's key, and skips the 1 024 keys that a semaphore may
     /// have. The `redquorum` command uses this to poll a lock.
     #[doc(hidden)]
     pub async fn find_without_permits(&self, resource: &[u8]) -> Result<Vec<LockInfo>, AdminError> {
+        self.check_name(resource)?;
         let masters = self.coordinator.masters(&Handle::current());
         let key = self.coordinator.key(&resource.into());
-        LockLister::new(&masters).fetch_locks(&[key]).await
+        let mut lister = LockLister::new(&masters, Grace::unlimited());
+        lister.fetch_locks(&[key]).await
+    }
+
+    /// Refuses a name that is too long for a lock. `find` would send it to each master over a
+    /// thousand times. The `redquorum` command calls this before it prints anything.
+    #[doc(hidden)]
+    pub fn check_name(&self, name: &[u8]) -> Result<(), AdminError> {
+        let settings = &self.coordinator.settings;
+        let length = settings.key_prefix.len() + name.len();
+        if length <= LONGEST_KEY {
+            return Ok(());
+        }
+        let longest = LONGEST_KEY;
+        Err(AdminError {
+            needed: settings.quorum.needed(),
+            report: RoundReport::new(Vec::new()),
+            invalid: Some(Box::new(InvalidRequest::KeyTooLong { length, longest })),
+        })
     }
 
     /// For the `redquorum` command: whether the holder is this `Redlock` itself. Each runtime's

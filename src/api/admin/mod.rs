@@ -1,5 +1,6 @@
 //! For operators: list the locks on the masters, and free one by force.
 
+mod grace;
 mod info;
 mod list;
 pub mod overview;
@@ -7,4 +8,4 @@ mod reader;
 mod scan;
 mod unlock;
 
-pub use self::info::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};
+pub use self::info::{AdminError, HolderInfo, HolderState, LockInfo, LockKind, Origin};

@@ -2,8 +2,12 @@
 //! that records one run of a job. This module serves the `redquorum` command, and is not part of
 //! the stable API.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use super::LockInfo;
 use crate::format::marker;
+use crate::master::Fault;
 
 /// Whether `resource` is named like a *marker*, the key that records one run of a job.
 pub fn is_marker(resource: &[u8]) -> bool {
@@ -32,6 +36,20 @@ pub struct Overview {
     pub locks: Vec<LockInfo>,
     /// The number of markers of each job, sorted by the job's name.
     pub jobs: Vec<JobMarkers>,
+    /// The masters that did not answer the whole listing.
+    pub missing: Vec<MissingMaster>,
+    /// How much of the listing's time was spent after a quorum had answered.
+    pub waited_for_minority: Duration,
+}
+
+/// A master that a listing has left out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MissingMaster {
+    /// The master's address, without credentials.
+    pub address: Arc<str>,
+    /// Why the master has failed. `None` if it was only too far behind the quorum.
+    pub fault: Option<Fault>,
 }
 
 /// How many markers a job has.

@@ -6,14 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::time::Instant;
 
-use super::overview::{JobMarkers, Overview, Progress};
+use super::grace::Grace;
+use super::overview::{JobMarkers, MissingMaster, Overview, Progress};
 use super::scan::{FoundKeys, Scan, Search};
-use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};
+use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind, Origin};
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Vote};
 use crate::error::report::{MasterReport, RoundReport};
+use crate::format::origin::with_result;
 use crate::format::token::ClientName;
 use crate::format::value::{Value, ValueState};
 use crate::format::{key, marker, permits};
@@ -32,19 +36,24 @@ pub(super) type OnProgress<'a> = &'a (dyn Fn(Progress) + Sync);
 /// masters. A queue identifies each process by the pub/sub channel on which the process is woken.
 type ChannelsByQueue = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
 
-/// Reads the locks for one listing. A master that has failed is not asked again.
+/// Reads the locks for one listing. A master that has failed or is too slow is not asked again.
 pub(super) struct LockLister<'a> {
     masters: &'a Masters,
-    /// The fault of each master that has failed, by the master's index.
+    /// The fault of each master that has failed or is too slow, by the master's index.
     faults: BTreeMap<usize, Fault>,
+    /// The masters that were still working when the grace ended.
+    too_slow: MasterSet,
+    grace: Grace,
     on_progress: OnProgress<'a>,
 }
 
 impl<'a> LockLister<'a> {
-    pub(super) fn new(masters: &'a Masters) -> Self {
+    pub(super) fn new(masters: &'a Masters, grace: Grace) -> Self {
         Self {
             masters,
             faults: BTreeMap::new(),
+            too_slow: MasterSet::EMPTY,
+            grace,
             on_progress: &|_| {},
         }
     }
@@ -72,10 +81,20 @@ impl<'a> LockLister<'a> {
             .iter()
             .map(|key| self.without_key_prefix(key));
         let jobs = JobMarkers::count(markers.filter_map(marker::job_of).collect());
-        Ok(Overview { locks, jobs })
+        let missing = self.faults.iter().map(|(master, fault)| MissingMaster {
+            address: self.masters.all[*master].address().clone(),
+            fault: (!self.too_slow.contains(*master)).then(|| fault.clone()),
+        });
+        Ok(Overview {
+            locks,
+            jobs,
+            missing: missing.collect(),
+            waited_for_minority: self.grace.used(),
+        })
     }
 
-    /// The first pass: scans all masters, and merges the keys that were found.
+    /// The first pass: scans all masters, and merges the keys that were found. The scans of a quorum
+    /// find every held lock, because its key is on a quorum too.
     async fn scan(&mut self, search: Search<'_>) -> Result<FoundKeys, AdminError> {
         let scan = Scan {
             search,
@@ -83,9 +102,31 @@ impl<'a> LockLister<'a> {
             on_progress: self.on_progress,
             pages_scanned: AtomicUsize::new(0),
         };
-        let scans = self.masters.all.iter().map(|master| scan.run(&**master));
+        let began = Instant::now();
+        let all = self.masters.all.iter().enumerate();
+        let mut scans: FuturesUnordered<_> = all
+            .map(|(index, master)| scan.run(&**master).map(move |result| (index, result)))
+            .collect();
+        let quorum = self.masters.settings.quorum;
+        let mut results = BTreeMap::new();
+        let mut successes = 0;
+        while !quorum.is_met_by(successes)
+            && let Some((master, result)) = scans.next().await
+        {
+            successes += usize::from(result.is_ok());
+            results.insert(master, result);
+        }
+        let rest = async {
+            while let Some((master, result)) = scans.next().await {
+                results.insert(master, result);
+            }
+        };
+        self.grace.wait(began, rest).await;
+        let unfinished = self.masters.select(|master| !results.contains_key(&master));
+        self.leave_out(unfinished, began);
+
         let mut found_by_master = Vec::new();
-        for (master, result) in join_all(scans).await.into_iter().enumerate() {
+        for (master, result) in results {
             match result {
                 Ok(found) => found_by_master.push(found),
                 Err(fault) => drop(self.faults.insert(master, fault)),
@@ -132,6 +173,7 @@ impl<'a> LockLister<'a> {
         let queues = self.fetch_waiters(&Vec::from_iter(queues)).await?;
         let locks = holders.into_iter().map(|((resource, kind), mut holders)| {
             holders.sort_by_key(|holder| holder.permit);
+            remove_outdated_markers(&mut holders);
             let waiters = count_waiters(&holders, &queues);
             LockInfo {
                 resource,
@@ -178,6 +220,8 @@ impl<'a> LockLister<'a> {
         };
         Some(HolderInfo {
             owner: value.owner.map(str::to_owned),
+            origin: value.origin.map(Origin::new),
+            run_result: value.origin.and_then(|origin| origin.result),
             token: copies.token.to_owned(),
             remaining: copies.remaining(),
             key: key.clone(),
@@ -191,12 +235,7 @@ impl<'a> LockLister<'a> {
     async fn fetch_waiters(&mut self, keys: &[Arc<[u8]>]) -> Result<ChannelsByQueue, AdminError> {
         let mut queues = ChannelsByQueue::new();
         for batch in keys.chunks(KEYS_PER_READ) {
-            let mut reading = Reading::new(
-                self.masters,
-                self.working_masters(),
-                admin_query(batch, true),
-            );
-            reading.until(|_| false).await;
+            let mut reading = self.read(batch).await;
             // Don't count a master as failed if its fault is permanent. If an ACL forbids the keys
             // of queues, nobody can queue there, so the queues count as empty.
             let faults = reading.faults.drain(..);
@@ -217,20 +256,38 @@ impl<'a> LockLister<'a> {
         Ok(queues)
     }
 
-    /// Reads these keys from all masters that have not failed, and waits until each master has
-    /// answered or failed.
+    /// Reads these keys of locks. Fails unless a quorum answers.
     async fn fetch_keys<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
     where
         'a: 'k,
     {
-        let mut reading = Reading::new(
-            self.masters,
-            self.working_masters(),
-            admin_query(keys, true),
-        );
-        reading.until(|_| false).await;
+        let mut reading = self.read(keys).await;
         self.faults.extend(reading.faults.drain(..));
         self.require_quorum().map(|()| reading)
+    }
+
+    /// Reads these keys from all masters that have not failed. Waits for a quorum, and then for the
+    /// others while the grace lasts.
+    async fn read<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Reading<'k>
+    where
+        'a: 'k,
+    {
+        let began = Instant::now();
+        let asked = self.working_masters();
+        let mut reading = Reading::new(self.masters, asked, admin_query(keys, true));
+        reading.until(Reading::has_quorum).await;
+        self.grace.wait(began, reading.until(|_| false)).await;
+        self.leave_out(asked.without(reading.finished()), began);
+        reading
+    }
+
+    /// Gives up on the masters that have not finished the step that `began` earlier.
+    fn leave_out(&mut self, unfinished: MasterSet, began: Instant) {
+        self.too_slow = self.too_slow.union(unfinished);
+        for master in unfinished.iter() {
+            let after = began.elapsed();
+            self.faults.insert(master, Fault::TimedOut { after });
+        }
     }
 
     /// The masters that have not failed during this listing.
@@ -256,7 +313,7 @@ impl<'a> LockLister<'a> {
         });
         let needed = quorum.needed();
         let report = RoundReport::new(reports.collect());
-        Err(AdminError { needed, report })
+        Err(AdminError::no_quorum(needed, report))
     }
 }
 
@@ -270,6 +327,14 @@ pub(super) fn admin_query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
         voting_on: None,
         timeout: SINGLE_TRY_TIMEOUT,
     }
+}
+
+/// A master that has missed the result of a run still has the marker without it. Both values are one
+/// run, so only the one with the result is listed.
+fn remove_outdated_markers(holders: &mut Vec<HolderInfo>) {
+    let finished = holders.iter().filter(|holder| holder.run_result.is_some());
+    let outdated = Vec::from_iter(finished.map(|holder| with_result(&holder.token, None)));
+    holders.retain(|holder| !outdated.contains(&holder.token));
 }
 
 /// The key of the queue for this holder's lock. All permits of a semaphore share one queue.

@@ -12,6 +12,7 @@ use crate::coordinator::Masters;
 use crate::core::{MasterSet, Ttl};
 use crate::error::as_text;
 use crate::format::marker;
+use crate::format::origin::values_of_marker;
 use crate::format::swap::{Swap, TicketId};
 use crate::format::token::{ClientName, Token};
 use crate::master::{Action, Command};
@@ -94,16 +95,18 @@ async fn remove_holder(
             // that stands for a lock during a handover to another process.
             let placeholder = TicketId::random();
             let ttl = Ttl::new(2 * SINGLE_TRY_TIMEOUT).expect("a valid TTL");
-            let swap = command(Action::Swap(ttl, Swap::Detach(placeholder)), token.clone());
-            was_held = !send_to_all(masters, &swap).await.agreed().is_empty();
-            // A master that missed the replacement still has the original token, so release both
-            // values.
-            let releases = [release(token), release(placeholder.token())];
-            let (original_token_replies, replies) = tokio::join!(
-                send_to_all(masters, &releases[0]),
-                send_to_all(masters, &releases[1])
+            let swap = Action::Swap(ttl, Swap::Detach(placeholder));
+            // The run may have ended since the listing, or a master may have missed its result.
+            let values = values_of_marker(&holder.token);
+            let values = || values.iter().map(|value| Token::stored(value, false));
+            was_held = is_any_agreed(masters, values().map(|value| command(swap, value))).await;
+            // A master that missed the replacement still has the marker, so release that too.
+            let release_placeholder = release(placeholder.token());
+            let (had_marker, replies) = tokio::join!(
+                is_any_agreed(masters, values().map(release)),
+                send_to_all(masters, &release_placeholder)
             );
-            was_held |= !original_token_replies.agreed().is_empty();
+            was_held |= had_marker;
             replies
         } else {
             send_to_all(masters, &release(token)).await
@@ -120,9 +123,19 @@ async fn remove_holder(
     let needed = masters.settings.quorum.needed();
     if replies.agreed().len() + replies.refused().len() < needed {
         let report = replies.report();
-        return Err(AdminError { needed, report });
+        return Err(AdminError::no_quorum(needed, report));
     }
     Ok(was_held)
+}
+
+/// Sends the commands to all masters, and returns whether any master has agreed to any of them.
+async fn is_any_agreed(
+    masters: &Arc<Masters>,
+    commands: impl Iterator<Item = Arc<Command>>,
+) -> bool {
+    let commands = Vec::from_iter(commands);
+    let all = join_all(commands.iter().map(|command| send_to_all(masters, command))).await;
+    all.iter().any(|replies| !replies.agreed().is_empty())
 }
 
 /// Sends the command to all masters, and waits for the replies. If a master's connection breaks,

@@ -16,15 +16,16 @@ mod start;
 use std::fmt;
 use std::ops::Deref;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use self::schedule::Schedule;
-use self::start::PreparedRun;
+use self::start::{PreparedRun, StartedRun};
 use crate::api::finish::finish;
 use crate::api::section::{
     lend_span, merge_errors, release_after_section, run_until_stopped, spawn_section,
 };
-use crate::kinds::marker;
+use crate::kinds::marker::{self, CommittedMarker};
 use crate::round::marker::Marker;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, Plain, Request, Wait};
 
@@ -354,13 +355,18 @@ impl<K: Kind> Once<K> {
         S: Future<Output = Result<T, E>>,
         E: From<HoldError>,
     {
-        let (guard, marker) = prepared.commit().await.map_err(HoldError::Lock)?;
+        let StartedRun {
+            guard,
+            marker,
+            committed,
+        } = prepared.commit().await.map_err(HoldError::Lock)?;
         let (_span, mut guards) = lend_span(K::into_guards(guard));
         let section = |lease| {
             section(RunHandle {
                 lease,
                 marker_name: marker.name.to_vec(),
                 period_start: marker.period_start,
+                committed: committed.clone(),
             })
         };
         let ended = run_until_stopped(&guards, section, self.request.options.finish_on_loss).await;
@@ -374,6 +380,12 @@ impl<K: Kind> Once<K> {
                     ..
                 })
         );
+        if let Some(committed) = committed {
+            if !has_succeeded {
+                committed.mark_as_failed();
+            }
+            committed.record_result(guards[0].lease_state());
+        }
         // Record the success before the lock is released, so that the next holder of the lock finds
         // the marker and skips the job (S25).
         if self.until_success && has_succeeded {
@@ -420,6 +432,7 @@ pub struct RunHandle {
     lease: LeaseHandle,
     marker_name: Vec<u8>,
     period_start: Option<SystemTime>,
+    committed: Option<Arc<CommittedMarker>>,
 }
 
 impl RunHandle {
@@ -433,6 +446,16 @@ impl RunHandle {
     /// multiple of the period after the Unix epoch. `None` for a job made by [`Request::once`].
     pub fn period_start(&self) -> Option<SystemTime> {
         self.period_start
+    }
+
+    /// For the `redquorum` command: lets the marker say that the run has failed, even if the section
+    /// returns `Ok`. An error of the section would hide that its lock was lost. This has no effect
+    /// with `until_success`.
+    #[doc(hidden)]
+    pub fn mark_as_failed(&self) {
+        if let Some(committed) = &self.committed {
+            committed.mark_as_failed();
+        }
     }
 }
 

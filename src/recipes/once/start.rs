@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Once;
 use crate::api::finish::finish;
 use crate::api::kind::sealed::GuardSet;
-use crate::kinds::marker::{self, Decision, PendingMarker};
+use crate::kinds::marker::{self, CommittedMarker, Decision, PendingMarker};
 use crate::lease::target::Target;
 use crate::lease::{LeaseState, restore_min_validity};
 use crate::round::marker::Marker;
@@ -40,31 +40,44 @@ pub(super) struct PreparedRun<G> {
     min_hold: Duration,
 }
 
+/// A run that must start now.
+pub(super) struct StartedRun<G> {
+    /// The guard of the job's lock.
+    pub(super) guard: G,
+    /// The name and lifetime of the key that records this run.
+    pub(super) marker: Marker,
+    /// The marker as written to the masters. `None` with `until_success`.
+    pub(super) committed: Option<Arc<CommittedMarker>>,
+}
+
 impl<G: GuardSet> PreparedRun<G> {
     pub(super) fn lease(&self) -> &Arc<LeaseState> {
         self.guard.first().lease_state()
     }
 
-    /// Commits the pending marker, if there is one, so that other clients skip this run. Returns
-    /// the job's lock and the marker.
+    /// Commits the pending marker, if there is one, so that other clients skip this run.
     ///
     /// The caller must not `.await` anything between this call and the start of the run. If the
     /// caller were cancelled at such an `.await`, the job would count as run without having
     /// started.
-    pub(super) async fn commit(self) -> Result<(G, Marker), LockError> {
+    pub(super) async fn commit(self) -> Result<StartedRun<G>, LockError> {
         let clock = self.lease().masters().clock;
         finish(&clock, pin!(self.commit_or_release()), Result::is_ok).await
     }
 
-    async fn commit_or_release(mut self) -> Result<(G, Marker), LockError> {
+    async fn commit_or_release(mut self) -> Result<StartedRun<G>, LockError> {
         let lease = self.guard.first().lease_state();
-        match self.pending.take() {
-            Some(pending) => pending.commit(&self.marker, lease).await?,
+        let committed = match self.pending.take() {
+            Some(pending) => Some(pending.commit(&self.marker, lease).await?),
             // A spawned run may have waited for its runtime since the decision.
-            None => restore_min_validity(lease).await?,
-        }
+            None => restore_min_validity(lease).await.map(|()| None)?,
+        };
         lease.claim().keep_taken_for(self.min_hold);
-        Ok((self.guard, self.marker))
+        Ok(StartedRun {
+            guard: self.guard,
+            marker: self.marker,
+            committed,
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Jobs that must not repeat: `once` and its markers.
 
 mod periods;
+mod results;
 
 use std::cell::Cell;
 use std::future::pending;

@@ -62,8 +62,8 @@ impl LockHistory {
     }
 
     /// Adds the lock to the current sample. A lock that is passing between readers and a writer can
-    /// appear twice in one sample.
-    pub fn observe(&mut self, span: SampleSpan, lock: Lock) {
+    /// appear twice in one sample. A new holder gets an age of at most `oldest_newcomer`.
+    pub fn observe(&mut self, span: SampleSpan, lock: Lock, oldest_newcomer: Duration) {
         let was_known = self.seen > 1;
         self.seen |= 1;
         self.kind = lock.kind;
@@ -79,8 +79,9 @@ impl LockHistory {
                 // A key without a quorum shows activity, but its attempt may not get the lock.
                 self.changes += usize::from(holder.state != HolderState::Leftover);
             }
+            let age = holder.stated_age.min(oldest_newcomer);
             self.tokens
-                .insert(holder.token.clone(), TokenHistory::new(span, holder));
+                .insert(holder.token.clone(), TokenHistory::new(span, holder, age));
         }
     }
 
@@ -142,6 +143,7 @@ impl LockHistory {
 struct TokenHistory {
     holder: Holder,
     first_seen: Instant,
+    age_when_first_seen: Duration,
     /// The end of the last sample that proved an extension.
     extended: Option<Instant>,
     /// The key's remaining TTL at the last detected extension, or else when the token was first
@@ -152,9 +154,10 @@ struct TokenHistory {
 }
 
 impl TokenHistory {
-    fn new(span: SampleSpan, holder: Holder) -> Self {
+    fn new(span: SampleSpan, holder: Holder, age: Duration) -> Self {
         Self {
             first_seen: span.end,
+            age_when_first_seen: age,
             extended: None,
             baseline_remaining: holder.remaining,
             missed_samples: 0,
@@ -177,8 +180,9 @@ impl TokenHistory {
     fn hold(&self, span: SampleSpan) -> Hold {
         Hold {
             holder: self.holder.name.clone(),
+            origin: self.holder.origin.clone(),
             state: self.holder.state,
-            age: span.start.saturating_duration_since(self.first_seen),
+            age: self.age_when_first_seen + span.start.saturating_duration_since(self.first_seen),
             remaining: self.holder.remaining,
             since_extension: self.extended.map(|extended| span.end - extended),
         }

@@ -8,10 +8,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use redquorum::{HolderState, LockKind};
+use redquorum::{HolderState, LockKind, Origin};
+use tokio::time::Instant;
 
 use self::lock::LockHistory;
 use super::sample::{Lock, SampleSpan};
+use crate::name::Name;
 
 /// A lock is forgotten once it has been absent from this many samples in a row.
 const FORGET_AFTER_SAMPLES: u32 = 60;
@@ -22,7 +24,7 @@ const MAX_ABSENT_LOCKS: usize = 10_000;
 pub struct StatusRules {
     pub stuck_after: Duration,
     /// The name prefixes from `--leader`, for leaders whose tokens don't mark them as such.
-    pub leaders: Vec<String>,
+    pub leaders: Vec<Name>,
 }
 
 /// How `top` classifies a lock. The table is sorted in this order.
@@ -65,8 +67,9 @@ pub struct Row {
 /// One acquisition, at the time of the last sample.
 pub struct Hold {
     pub holder: String,
+    pub origin: Option<Origin>,
     pub state: HolderState,
-    /// A lower bound on how long the holder has had the lock.
+    /// How long the holder has had the lock. Without an origin, this is only a lower bound.
     pub age: Duration,
     pub remaining: Duration,
     /// The time since the last sample that proved an extension.
@@ -104,6 +107,7 @@ struct Key {
 pub struct SampleHistory {
     rules: StatusRules,
     locks: BTreeMap<Key, LockHistory>,
+    last_sample_start: Option<Instant>,
 }
 
 impl SampleHistory {
@@ -111,19 +115,24 @@ impl SampleHistory {
         Self {
             rules,
             locks: BTreeMap::new(),
+            last_sample_start: None,
         }
     }
 
     /// Adds a sample, and returns the table.
     pub fn record(&mut self, span: SampleSpan, locks: impl IntoIterator<Item = Lock>) -> Vec<Row> {
         self.locks.values_mut().for_each(LockHistory::start_sample);
+        // A holder that is new in this sample came after the last one began. That limits the age
+        // that it states, which is too high if its clock is behind.
+        let last_start = self.last_sample_start.replace(span.start);
+        let oldest_newcomer = last_start.map_or(Duration::MAX, |start| span.end - start);
         for lock in locks {
             let key = Key {
                 name: lock.name.clone(),
                 is_semaphore: lock.kind == LockKind::Permits,
             };
             let history = self.locks.entry(key).or_insert(LockHistory::new(lock.kind));
-            history.observe(span, lock);
+            history.observe(span, lock, oldest_newcomer);
         }
         self.forget_absent_locks();
         let locks = self.locks.iter();
@@ -148,8 +157,9 @@ impl SampleHistory {
     }
 }
 
-/// Sorts the rows by urgency. Locks acquired before the first sample all have the same age, so ties
-/// go to the smaller group: a holder's only old lock is more suspicious than one of hundreds.
+/// Sorts the rows by urgency. Without origins, all locks from before the first sample have the same
+/// age. So ties go to the smaller group: a holder's only old lock is more suspicious than one of
+/// hundreds.
 fn ranked(rows: Vec<Row>) -> Vec<Row> {
     let mut sizes: HashMap<_, usize> = HashMap::new();
     for row in &rows {

@@ -16,7 +16,7 @@ impl Watch {
     fn new() -> Self {
         let rules = StatusRules {
             stuck_after: 5 * SECOND,
-            leaders: vec!["leader:".to_owned()],
+            leaders: vec![Name::new(b"leader:")],
         };
         Self {
             history: SampleHistory::new(rules),
@@ -48,6 +48,8 @@ fn holder(name: &str, acquisition: u32) -> Holder {
     Holder {
         token: format!("{name}:{acquisition}"),
         name: name.to_owned(),
+        origin: None,
+        stated_age: Duration::ZERO,
         state: HolderState::Held,
         remaining: 9 * SECOND,
     }
@@ -307,4 +309,24 @@ fn the_tokens_of_former_holders_are_forgotten() {
         vec![lock("a", holder("web", second % 4), 0)]
     });
     assert_eq!(rows[0].holds[0].age, Duration::ZERO);
+}
+
+#[test]
+fn a_stated_age_counts_unless_an_earlier_sample_refutes_it() {
+    let an_hour_old = |acquisition| {
+        let holder = Holder {
+            stated_age: 3_600 * SECOND,
+            ..holder("web-2", acquisition)
+        };
+        vec![lock("order", holder, 1)]
+    };
+    let mut watch = Watch::new();
+    for (second, acquisition, age, state) in [
+        (0, 0, 3_600, LockStatus::Stuck),
+        (2, 0, 3_602, LockStatus::Stuck),
+        (3, 1, 1, LockStatus::Held),
+    ] {
+        let rows = watch.at([second], |_| an_hour_old(acquisition));
+        assert_eq!((rows[0].holds[0].age, rows[0].state), (age * SECOND, state));
+    }
 }

@@ -3,9 +3,11 @@
 use redquorum::HolderState;
 use unicode_width::UnicodeWidthStr;
 
+use crate::locks::process;
+use crate::name::Name;
 use crate::output::escape;
 use crate::top::history::Row;
-use crate::top::text::{printable, shorten, time};
+use crate::top::text::{shorten, time};
 
 const GAP: &str = "  ";
 
@@ -26,9 +28,10 @@ enum Field {
     Extended,
     Left,
     Kind,
+    Process,
 }
 
-const TITLES: [(Field, &str); 9] = [
+const TITLES: [(Field, &str); 10] = [
     (Field::State, "state"),
     (Field::Lock, "lock"),
     (Field::Holder, "holder"),
@@ -38,12 +41,14 @@ const TITLES: [(Field, &str); 9] = [
     (Field::Extended, "extended"),
     (Field::Left, "left"),
     (Field::Kind, "kind"),
+    (Field::Process, "process"),
 ];
 
 /// The order in which a narrow screen loses columns. The last three always fit in 80 columns.
-const DROP_ORDER: [Field; 6] = [
+const DROP_ORDER: [Field; 7] = [
     Field::Kind,
     Field::Changes,
+    Field::Process,
     Field::Waiters,
     Field::Left,
     Field::Extended,
@@ -52,14 +57,17 @@ const DROP_ORDER: [Field; 6] = [
 
 impl Field {
     fn is_number(self) -> bool {
-        !matches!(self, Self::State | Self::Lock | Self::Holder | Self::Kind)
+        !matches!(
+            self,
+            Self::State | Self::Lock | Self::Holder | Self::Kind | Self::Process
+        )
     }
 
     fn cell(self, row: &Row) -> Option<String> {
         let oldest = row.holds.first();
         Some(match self {
             Self::State => row.state.name().to_owned(),
-            Self::Lock => printable(&row.name),
+            Self::Lock => Name::new(&row.name).to_string(),
             Self::Holder => holders(row)?,
             Self::Age => time(oldest?.age),
             Self::Changes => row.changes.to_string(),
@@ -68,6 +76,7 @@ impl Field {
             Self::Extended => format!("{} ago", time(oldest?.since_extension?)),
             Self::Left => time(oldest?.remaining),
             Self::Kind => row.kind.to_string(),
+            Self::Process => process(oldest?.origin.as_ref()?),
         })
     }
 }

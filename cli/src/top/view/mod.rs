@@ -14,7 +14,8 @@ use tokio::time::Instant;
 use super::history::{LockStatus, Row};
 use super::sampler::Table;
 use super::text::{shorten, time, wrap};
-use crate::locks::master_faults;
+use crate::locks::{describe_missing_masters, master_faults};
+use crate::name::Name;
 use crate::output::escape;
 
 /// A screen with fewer rows than this has no room for blank lines and hints.
@@ -97,7 +98,7 @@ pub struct Dashboard {
     /// Describes which locks are listed, as in "without a key prefix".
     scope: String,
     /// The values of `--leader`.
-    leaders: Vec<String>,
+    leaders: Vec<Name>,
     pub health: Option<Health>,
     /// The table from the last successful sample.
     pub table: Option<Table>,
@@ -106,12 +107,12 @@ pub struct Dashboard {
 }
 
 impl Dashboard {
-    pub fn new(key_prefix: &str, prefix: &str, leaders: &[String]) -> Self {
+    pub fn new(key_prefix: &str, prefix: &Name, leaders: &[Name]) -> Self {
         let mut scope = match key_prefix {
             "" => "without a key prefix".to_owned(),
             _ => format!("under the key prefix {key_prefix:?}"),
         };
-        if !prefix.is_empty() {
+        if !prefix.as_bytes().is_empty() {
             scope = format!("starting with {prefix:?} {scope}");
         }
         Self {
@@ -184,9 +185,10 @@ impl Dashboard {
             (Some(table), None) => {
                 let period = table.period.as_secs_f64();
                 format!(
-                    "{}; sampled {} ago, every {period:.1}s{}",
+                    "{}; sampled {} ago, every {period:.1}s{}{}",
                     self.counts(),
                     age(table),
+                    slow_masters(table),
                     self.unmatched_leaders()
                 )
             }
@@ -240,7 +242,10 @@ impl Dashboard {
     }
 
     fn footer(&self, width: usize) -> Vec<StyledLine> {
-        let mut hints = vec!["", "q quits. Ages and changes are lower bounds."];
+        let mut hints = vec![
+            "",
+            "q quits. Changes, and ages without a process, are lower bounds.",
+        ];
         let has_stuck = self.rows().iter().any(|row| row.state == LockStatus::Stuck);
         if has_stuck && self.leaders.is_empty() {
             hints.push("If a holder stays for ever on purpose, name its lock with --leader.");
@@ -250,6 +255,15 @@ impl Dashboard {
             .iter()
             .map(|hint| StyledLine::new(hint, Style::Faint))
             .collect()
+    }
+}
+
+/// A note on the masters that were too slow for the sample. The masters' line names those that fail.
+fn slow_masters(table: &Table) -> String {
+    let slow = table.missing.iter().filter(|master| master.fault.is_none());
+    match describe_missing_masters(slow) {
+        none if none.is_empty() => none,
+        masters => format!("; masters are missing: {masters}"),
     }
 }
 

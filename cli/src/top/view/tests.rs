@@ -8,6 +8,7 @@ use crate::top::history::Hold;
 fn row(state: LockStatus, name: impl Into<Vec<u8>>, holder: &str) -> Row {
     let hold = Hold {
         holder: holder.to_owned(),
+        origin: None,
         state: HolderState::Held,
         age: Duration::from_secs(65),
         remaining: Duration::from_secs(9),
@@ -24,9 +25,10 @@ fn row(state: LockStatus, name: impl Into<Vec<u8>>, holder: &str) -> Row {
 }
 
 fn view(rows: Vec<Row>) -> Dashboard {
-    let mut view = Dashboard::new("", "", &[]);
+    let mut view = Dashboard::new("", &Name::default(), &[]);
     view.table = Some(Table {
         rows,
+        missing: Vec::new(),
         sampled_at: Instant::now(),
         period: Duration::from_secs(1),
     });
@@ -47,14 +49,14 @@ fn similar_rows_hide_neither_another_holder_nor_another_state() {
     rows.push(row(LockStatus::Long, "hung", "web-2"));
     rows.push(row(LockStatus::Hot, "stock", "web-1"));
     assert_eq!(
-        screen(&view(rows), 80, 8)[1..],
+        screen(&view(rows), 90, 8)[1..],
         [
             "locks: 999 long, 1 hot; sampled 12s ago, every 1.0s",
-            "state  lock     holder     age  changes  waiters  extended  left  kind",
-            "long   shard:0  indexer  1m05s        0        2    1s ago    9s  exclusive",
-            "long   shard:1  indexer  1m05s        0        2    1s ago    9s  exclusive",
-            "long   hung     web-2    1m05s        0        2    1s ago    9s  exclusive",
-            "hot    stock    web-1    1m05s        0        2    1s ago    9s  exclusive",
+            "state  lock     holder     age  changes  waiters  extended  left  kind       process",
+            "long   shard:0  indexer  1m05s        0        2    1s ago    9s  exclusive  -",
+            "long   shard:1  indexer  1m05s        0        2    1s ago    9s  exclusive  -",
+            "long   hung     web-2    1m05s        0        2    1s ago    9s  exclusive  -",
+            "hot    stock    web-1    1m05s        0        2    1s ago    9s  exclusive  -",
             "not shown: 996 long",
         ]
     );
@@ -94,7 +96,7 @@ fn the_hints_on_leaders_end_when_one_is_named_correctly() {
         row(LockStatus::Leader, "lock:leader", "web-1"),
     ]);
     let mut hints = |leader: Option<&str>| {
-        view.leaders = Vec::from_iter(leader.map(str::to_owned));
+        view.leaders = Vec::from_iter(leader.map(|name| Name::new(name.as_bytes())));
         screen(&view, 120, 24).concat()
     };
     assert!(hints(None).contains("name its lock"));
@@ -109,10 +111,10 @@ fn names_are_text_and_wide_ones_line_up() {
         row(LockStatus::Held, b"\xff\x1b[2J", "a\n\u{202e}"),
     ]);
     assert_eq!(
-        screen(&view, 42, 5)[3..],
+        screen(&view, 40, 5)[3..],
         [
-            r"held   注文           東京         1m05s",
-            r"held   \xff\u{1b}[2J  a\n\u{202e}  1m05s",
+            r"held   注文         東京         1m05s",
+            r"held   \xff\x1b[2J  a\n\u{202e}  1m05s",
         ]
     );
 }

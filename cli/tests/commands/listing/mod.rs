@@ -1,5 +1,8 @@
 //! `who`, `list` and `unlock`.
 
+mod markers;
+mod names;
+mod origins;
 mod scan;
 mod unclear;
 

@@ -68,3 +68,26 @@ async fn who_and_unlock_work_without_scan() {
         .await
         .gave(0, "removed 1");
 }
+
+#[tokio::test]
+async fn a_master_that_does_not_finish_its_scan_is_named() {
+    let (host, fleet) = Host::with_masters(3).await;
+    let kept = host.run("redquorum run a --min-hold 1h -- true");
+    kept.await.gave(0, "");
+    let proxy = fleet.proxies().await.remove(0);
+    let host = Host::new(&[proxy.url(), fleet[1].url(), fleet[2].url()]);
+    let address = proxy.addr().to_string();
+    for command in ["who a", "list", "top -n 1"] {
+        proxy.hold_requests_with("SCAN");
+        let text = host.run(&format!("redquorum {command}")).await;
+        text.gave(0, &address);
+        proxy.release_held();
+        proxy.hold_requests_with("SCAN");
+        let json = host
+            .run(&format!("redquorum {command} --json"))
+            .await
+            .json();
+        assert_eq!(json["missing_masters"][0]["address"], address, "{json}");
+        proxy.release_held();
+    }
+}

@@ -170,11 +170,11 @@ async fn markers_are_summed_up_by_job_unless_each_is_asked_for() {
     store_markers(&fleet, "{tick\x1b}:once:1000:%d000", 2).await;
     store_markers(&fleet, "{order:%03d}:once:charge:run", 600).await;
     let list = host.run("redquorum list").await.gave(0, "");
-    let expected = r"lock  kind  in use  waiters  time left  holders
+    let expected = r"lock  kind  in use  waiters  time left  age  process  holders
 
 job         markers of runs
 send        600
-tick\u{1b}  2
+tick\x1b    2
 order:001   1
 order:002   1
 order:003   1

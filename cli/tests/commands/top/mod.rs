@@ -228,7 +228,7 @@ async fn a_pipe_gets_plain_lines_until_the_count_or_until_it_is_closed() {
         .await;
     let ran = ran.gave(0, "").without("\x1b");
     assert_eq!(
-        ran.out.matches(r" a\u{1b}[2J\xff\n  web-2").count(),
+        ran.out.matches(r" a\x1b[2J\xff\x0a  web-2").count(),
         3,
         "{ran:?}"
     );

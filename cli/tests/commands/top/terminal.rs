@@ -162,9 +162,9 @@ async fn it_leaves_the_terminal_to_the_shell_until_fg() {
 async fn the_screen_follows_its_size_and_the_masters() {
     let (host, mut fleet) = Host::with_masters(1).await;
     let _hung = hang(&fleet, "注文\x1b[2J".as_bytes()).await;
-    let has_lock = |screen: &str| screen.contains(r"long   注文\u{1b}[2J  web-2");
+    let has_lock = |screen: &str| screen.contains(r"long   注文\x1b[2J  web-2");
     let mut terminal = open(&host).await;
-    terminal.send(&format!("{QUICK_TOP}\n"), "exclusive").await;
+    terminal.send(&format!("{QUICK_TOP}\n"), "web-2").await;
     terminal.resize(36, 4);
     terminal
         .until_screen(|screen| has_lock(screen) && screen.contains("age\n"))

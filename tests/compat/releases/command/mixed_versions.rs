@@ -26,6 +26,37 @@ async fn interop_each_command_sees_the_runs_of_the_other() {
 
 #[tokio::test]
 #[ignore = "needs the released command: make interop"]
+async fn interop_the_released_command_honours_and_removes_a_marker_with_a_result() {
+    let released = released_command();
+    let (host, _fleet) = Host::with_masters(3).await;
+    for (program, status, result) in [("true", 0, "succeeded"), ("false", 1, "failed")] {
+        let job = format!("run job --once x --owner web-1 -- {program}");
+        host.run(&format!("redquorum {job}")).await.gave(status, "");
+        let old = async |command: &str| host.run(&format!("{released} {command}")).await;
+        old(&job).await.gave(75, "already run");
+        let who = old("who job").await.gave(0, "marker of a run");
+        who.gave(0, &format!("{result}]web-1 has"));
+        old("unlock job --once x -y").await.gave(0, "removed 1");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the released command: make interop"]
+async fn interop_the_markers_of_the_released_command_have_a_state() {
+    let released = released_command();
+    let (host, _fleet) = Host::with_masters(3).await;
+    for (job, flag, state) in [("a", "", "started"), ("b", "--until-success", "succeeded")] {
+        let run = format!("{released} run {job} --once-per 1d --owner web-1 {flag} -- true");
+        host.run(&run).await.gave(0, "");
+        let who = host.run(&format!("redquorum who {job} --json")).await;
+        let marker = &who.json()["markers"][0];
+        assert_eq!(marker["run_state"], state);
+        assert_eq!(marker["holders"][0]["owner"], "web-1");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the released command: make interop"]
 async fn interop_the_released_command_recognises_a_leader_and_the_name_of_a_connection() {
     let (host, fleet) = Host::with_masters(3).await;
     let redlock = crate::support::client::connect(fleet.builder().owner("web-1")).await;

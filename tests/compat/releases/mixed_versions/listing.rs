@@ -9,7 +9,15 @@ async fn either_version_lists_and_unlocks_the_holders_of_the_other_whose_labels_
             let (_fleet, [mut holder, mut operator]) = start_both(versions).await;
             holder.does(order).await;
             let owners: Vec<String> = operator.answers("owners").await;
-            assert_eq!(owners, [format!("[::1]:client-{}", versions[0])], "{order}");
+            let [owner] = &owners[..] else {
+                panic!("{order}: {owners:?}");
+            };
+            // The release takes a token's origin for the start of its label.
+            let label = match versions[1] {
+                RELEASED => owner.split_once(']').unwrap().1,
+                _ => owner,
+            };
+            assert_eq!(label, format!("[::1]:client-{}", versions[0]), "{order}");
             assert_eq!(operator.answers::<usize>("unlock").await, 1, "{order}");
             let owners: Vec<String> = operator.answers("owners").await;
             assert!(owners.is_empty(), "{order}: {owners:?}");
@@ -24,4 +32,12 @@ async fn the_token_of_a_released_leader_is_recognised() {
     assert!(leader.answers::<bool>("lead").await);
     let locks = fleet.client().await.list("").await.unwrap();
     assert!(locks[0].holders[0].is_leader());
+}
+
+#[tokio::test]
+async fn the_release_reads_the_label_of_a_current_leader_unchanged() {
+    let (_fleet, [mut leader, mut follower]) = start_both([CURRENT, RELEASED]).await;
+    assert!(leader.answers::<bool>("lead").await);
+    let owners: Vec<String> = follower.answers("owners").await;
+    assert_eq!(owners, ["[::1]:client-current"]);
 }
