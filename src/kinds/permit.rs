@@ -175,7 +175,7 @@ impl Semaphore<'_> {
                 .round_timeout(masters, terms.ttl().as_duration())
                 .min(terms.window()),
         };
-        let mut reading = Reading::new(masters, masters.every(), query);
+        let mut reading = Reading::of_free_keys(masters, masters.every(), query);
         let decided = reading.decide(|reading| {
             let is_free = |view: &View<'_>| view.verdict() == Verdict::Free;
             reading.views().filter(is_free).take(wanted).count() == wanted

@@ -148,6 +148,12 @@ pub(crate) trait Master: Send + Sync {
     /// Reads the content of each key. Must be polled in a tokio runtime.
     fn read<'a>(&'a self, query: Query<'a>) -> ReadFuture<'a, Vec<Content>>;
 
+    /// Like [`read`](Self::read), for a caller that only asks which keys are free. Any other key may
+    /// be reported as [`Content::Data`], which is cheaper to find out.
+    fn read_free<'a>(&'a self, query: Query<'a>) -> ReadFuture<'a, Vec<Content>> {
+        self.read(query)
+    }
+
     /// Whether a client with `max_pause` may have let the server vote in its quarantine (S24).
     fn has_voted_early(&self, timeout: Duration) -> ReadFuture<'_, bool>;
 

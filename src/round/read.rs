@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Quorum};
-use crate::master::Fault;
-use crate::master::read::{Content, Query};
+use crate::master::read::{Content, Query, ReadFuture};
+use crate::master::{Fault, Master};
 
 /// A master, and what it has at each key.
 type Answer = (usize, Result<Vec<Content>, Fault>);
@@ -29,9 +29,22 @@ pub(crate) struct Reading<'a> {
 
 impl<'a> Reading<'a> {
     pub(crate) fn new(masters: &'a Masters, among: MasterSet, query: Query<'a>) -> Self {
+        Self::start(masters, among, query, |master| master.read(query))
+    }
+
+    /// A reading that only says which keys are free; see [`Master::read_free`].
+    pub(crate) fn of_free_keys(masters: &'a Masters, among: MasterSet, query: Query<'a>) -> Self {
+        Self::start(masters, among, query, |master| master.read_free(query))
+    }
+
+    fn start(
+        masters: &'a Masters,
+        among: MasterSet,
+        query: Query<'a>,
+        ask: impl Fn(&'a dyn Master) -> ReadFuture<'a, Vec<Content>>,
+    ) -> Self {
         let read = |master: usize| {
-            masters.all[master]
-                .read(query)
+            ask(&*masters.all[master])
                 .map(move |answer| (master, answer))
                 .boxed()
         };

@@ -231,3 +231,37 @@ async fn a_waiter_keeps_its_turn_when_a_permit_beyond_its_number_is_released() {
     drop(low);
     waiters.remove(0).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_refusal_by_a_large_full_semaphore_does_not_read_each_permit() {
+    let fleet = Fleet::start(1).await;
+    let request = fleet.client().await.lock("gpu").ttl(LONG_TTL);
+    let _held = request.some_of(1_000, 1_000).await.unwrap();
+    let redlock = fleet.client().await;
+    let reads = async || fleet[0].calls(&["get", "mget", "pttl", "strlen"]).await;
+    let before = reads().await;
+    let refused = redlock.lock("gpu").one_of(1_000).fail_if_busy().await;
+    assert!(refused.unwrap_err().is_busy());
+    let reads = reads().await - before;
+    assert!(reads < 20, "{reads}");
+}
+
+#[tokio::test]
+async fn the_last_permit_of_a_large_semaphore_is_found_beside_other_data_and_without_mget() {
+    for permission in ["+mget", "-mget"] {
+        let fleet = Fleet::start(1).await;
+        fleet
+            .run(&format!("ACL SETUSER default {permission}"))
+            .await;
+        for number in (0..100).filter(|number| *number != 42) {
+            let key = format!("{{gpu}}:permit:{number}");
+            match number % 2 {
+                0 => fleet.run(&format!("SETEX {key} 600 other")).await,
+                _ => fleet.run(&format!("SADD {key} member")).await,
+            }
+        }
+        let request = fleet.client().await.lock("gpu").one_of(100);
+        assert_eq!(request.try_once().await.unwrap().number(), 42);
+        assert!(fleet[0].commandstats("set").await < 10, "it does not guess");
+    }
+}

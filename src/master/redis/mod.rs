@@ -172,6 +172,10 @@ impl Master for RedisMaster {
         Box::pin(query::read::read(&self.link, query))
     }
 
+    fn read_free<'a>(&'a self, query: Query<'a>) -> ReadFuture<'a, Vec<Content>> {
+        Box::pin(query::read::read_free(&self.link, query))
+    }
+
     fn has_voted_early(&self, timeout: Duration) -> ReadFuture<'_, bool> {
         Box::pin(query::read::has_voted_early(&self.link, timeout))
     }

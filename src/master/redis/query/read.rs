@@ -22,12 +22,57 @@ use crate::settings::timing::{LONG_TIMEOUT, SINGLE_TRY_TIMEOUT};
 const KEYS_PER_CALL: usize = 128;
 const MEMBERS_PER_CALL: usize = 512;
 
+/// For so few keys, the script costs less than the round trip that `MGET` may add.
+const MOST_KEYS_WITHOUT_MGET: usize = 16;
+
 /// What `read.lua` returns for one key: a code for the kind of content, the remaining TTL in
 /// milliseconds, and the string value or the sorted set's members and scores.
 type KeyRow = (u8, u64, Vec<Vec<u8>>);
 
 pub(crate) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
     with_retry(link, || read_once(link, query)).await
+}
+
+pub(crate) async fn read_free(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
+    if query.keys.len() <= MOST_KEYS_WITHOUT_MGET {
+        return read(link, query).await;
+    }
+    with_retry(link, || read_free_once(link, query)).await
+}
+
+/// Finds the keys that have a string with one `MGET`, where the script needs three commands for
+/// each. The script reads only the other keys, because `MGET` also gives nil for a read lock, for a
+/// value of another type, and for an evicted lock.
+async fn read_free_once(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
+    let session = session_for(link, query).await?;
+    let has_string = find_strings(&session, query).await?;
+    let others = query.keys.iter().zip(&has_string).filter(|(_, has)| !**has);
+    let keys = &Vec::from_iter(others.map(|(key, _)| key.clone()));
+    let mut others = read_once(link, Query { keys, ..query }).await?.into_iter();
+    let content = |has_string| match has_string {
+        true => Ok(Content::Data),
+        false => others.next().ok_or_else(mismatched_reply),
+    };
+    has_string.into_iter().map(content).collect()
+}
+
+/// For each key, whether it is known to have a string. None is on a server that is sharded or
+/// refuses `MGET`.
+async fn find_strings(session: &Session, query: Query<'_>) -> Result<Vec<bool>, Fault> {
+    let unknown = vec![false; query.keys.len()];
+    if session.is_sharded() {
+        return Ok(unknown);
+    }
+    let mut mget = cmd("MGET");
+    for key in query.keys {
+        mget.arg(with_tag(session, key));
+    }
+    match receive::<Vec<Value>>(session, query.timeout, session.connection.ask(mget)).await {
+        Ok(values) if values.len() != query.keys.len() => Err(mismatched_reply()),
+        Ok(values) => Ok(values.iter().map(|value| *value != Value::Nil).collect()),
+        Err(Fault::Rejected { .. }) => Ok(unknown),
+        Err(fault) => Err(fault),
+    }
 }
 
 /// Runs a read, and repeats the read once if the connection breaks.
@@ -45,7 +90,8 @@ where
     }
 }
 
-async fn read_once(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
+/// The session for this query. Fails if the query needs a vote that the master does not have.
+async fn session_for(link: &Link, query: Query<'_>) -> Result<Arc<Session>, Fault> {
     let session = usable_session(link, query.timeout).await?;
     let eligibility = &session.master_info.eligibility;
     let server_term = session.server_term();
@@ -53,6 +99,11 @@ async fn read_once(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault>
     if let Some(fault) = query.voting_on.and_then(quarantined) {
         return Err(fault);
     }
+    Ok(session)
+}
+
+async fn read_once(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
+    let session = session_for(link, query).await?;
     let was_sharded = session.is_sharded();
     match read_all(&session, query).await {
         // Some sharded services pass the handshake's probe, and refuse only scripts.
