@@ -25,6 +25,7 @@
 //! | report | the log or the recorder, where the program may be about to exit | 1 s | `REPORT_TIMEOUT` |
 //! | stuck thread | the log, and the writing of releases, at the end of a call without a lock | 100 ms each | `api/finish.rs` |
 //! | single try | the swaps of a `detach` together, the swap of a `resume`, the check before either, and each command of `list` or `unlock` | 2 s each; the check before a `resume` at most the rest of its wait | `SINGLE_TRY_TIMEOUT` |
+//! | listing grace | the other masters, once a quorum has finished a step of a listing | 1 s and half of the quorum's time, for all steps together | `api/admin/grace.rs` |
 //! | behind | any command, before attempts are held back from its master | 1 s, or `master_timeout` if that is more | `Settings::behind_after` |
 //! | connect | each step of making a connection; once TCP has connected, the dial goes on without its callers for up to 30 s | `connect_timeout`, 1 s; five times that for a credentials provider | `Dial::step` |
 

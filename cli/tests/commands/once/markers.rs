@@ -138,9 +138,9 @@ async fn unlock_warns_of_a_master_that_may_keep_the_marker() {
             // A request that is skipped restores missing copies.
             host.run(&job).await.gave(75, "already run");
             let copies = fleet.get(format!("{{job}}:once:{run}:run")).await;
-            copies
-                .iter()
-                .all(|copy| copy.is_some() && *copy == copies[0])
+            // A slow master may have missed the run's result, so the copies can differ.
+            let mut copies = copies.into_iter();
+            copies.all(|copy| copy.is_some_and(|copy| copy.ends_with(b"-kept")))
         })
         .await;
         if is_stopped {
