@@ -9,6 +9,7 @@ mod local_queues;
 pub(crate) mod lock_status;
 pub(crate) mod marker_waiters;
 mod throttle;
+pub(crate) mod tried_permits;
 mod view;
 mod warnings;
 pub(crate) mod watches;
@@ -25,6 +26,7 @@ use tokio_util::task::TaskTracker;
 use self::events::Observer;
 use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
+use self::tried_permits::TriedPermits;
 use self::watches::Watches;
 use crate::core::{MasterSet, Ttl};
 use crate::format::origin::Process;
@@ -92,6 +94,7 @@ pub(crate) struct Masters {
     /// Where the tasks of this process wait for one another.
     pub(crate) local_queues: Arc<LocalQueues>,
     pub(crate) marker_waiters: MarkerWaiters,
+    tried_permits: TriedPermits,
     /// The name under which users of these connections join the masters' queues. It is also part of
     /// their tokens.
     pub(crate) name: ClientName,
@@ -239,6 +242,7 @@ impl Coordinator {
             watches,
             local_queues: process.local_queues.clone(),
             marker_waiters: MarkerWaiters::default(),
+            tried_permits: TriedPermits::default(),
             name,
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),

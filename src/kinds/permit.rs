@@ -4,14 +4,16 @@
 //! two permits and three masters, three clients could each get a permit on two masters, which is a
 //! majority.
 //!
-//! A new request tries a random permit. If the permit is taken, the request joins the semaphore's
-//! queue, where each master calls one waiting process for each free permit.
+//! A new request tries a random permit, if possible one that no other task of its process holds or
+//! tries. If the permit is taken, the request joins the semaphore's queue, where each master calls
+//! one waiting process for each free permit.
 
 use std::sync::Arc;
 
 use tokio::time::timeout;
 
 use super::exclusive::Exclusive;
+use crate::coordinator::tried_permits::TriedPermit;
 use crate::error::LockError;
 use crate::format::{key, permits};
 use crate::lease::LeaseState;
@@ -28,6 +30,13 @@ pub(crate) struct Semaphore<'a> {
     pub(crate) target: Target<'a>,
     /// How many permits the semaphore has.
     pub(crate) permits: u16,
+}
+
+/// The permit that a request has chosen to try.
+struct Pick<'a> {
+    number: u16,
+    /// Keeps the other tasks of the process away. `None` if they already use all candidates.
+    _tried: Option<TriedPermit<'a>>,
 }
 
 impl Contender for Semaphore<'_> {
@@ -58,8 +67,8 @@ impl Contender for Semaphore<'_> {
                     .await
             }
             _ => {
-                let number = self.pick_first_permit(progress).await;
-                self.try_permit(number, trigger, None, progress).await
+                let pick = self.pick_first_permit(progress).await;
+                self.try_permit(pick.number, trigger, None, progress).await
             }
         };
         let will_queue = || progress.may_queue_untried() && self.target.masters.have_queues();
@@ -75,11 +84,11 @@ impl Contender for Semaphore<'_> {
             _ => self.permits,
         };
         for _ in 0..searches {
-            let Some(number) = Box::pin(self.find_free(progress)).await else {
+            let Some(pick) = Box::pin(self.find_free(progress)).await else {
                 break;
             };
             result = self
-                .try_permit(number, Trigger::Repeat, None, progress)
+                .try_permit(pick.number, Trigger::Repeat, None, progress)
                 .await;
             if !matches!(result, Err(LockError::Taken { .. })) {
                 break;
@@ -114,7 +123,7 @@ impl Semaphore<'_> {
     /// Picks the permit to try first, normally at random. While any master is still connecting, a
     /// wrong guess is slow: a refused attempt waits for the connecting masters, because their votes
     /// may break a tie. It is then faster to read which permits are free.
-    async fn pick_first_permit(&self, progress: &WaitProgress) -> u16 {
+    async fn pick_first_permit(&self, progress: &WaitProgress) -> Pick<'_> {
         let free = if self
             .target
             .masters
@@ -126,7 +135,27 @@ impl Semaphore<'_> {
         } else {
             None
         };
-        free.unwrap_or_else(|| random_below(self.permits.into()) as u16)
+        free.unwrap_or_else(|| self.pick(self.permits.into(), |index| index as u16))
+    }
+
+    /// Picks one of `count` candidates, whose numbers `candidate` returns. Starts at a random one,
+    /// and skips those that other tasks of this process hold or try. If that leaves none, picks the
+    /// random one anyway: the other task's attempt may fail, or its lease may be over.
+    fn pick(&self, count: usize, candidate: impl Fn(usize) -> u16) -> Pick<'_> {
+        let Target { masters, key, .. } = &self.target;
+        let start = random_below(count);
+        let mut numbers = (start..count).chain(0..start).map(&candidate);
+        let unused = numbers.find_map(|number| {
+            let tried = TriedPermit::enter(masters, permits::permit(key, number))?;
+            Some(Pick {
+                number,
+                _tried: Some(tried),
+            })
+        });
+        unused.unwrap_or_else(|| Pick {
+            number: candidate(start),
+            _tried: None,
+        })
     }
 
     /// Whether any task of this process, or any other process, waits for a permit. The answer is
@@ -151,9 +180,9 @@ impl Semaphore<'_> {
     }
 
     /// Picks a random permit among the permits that look free.
-    async fn find_free(&self, progress: &WaitProgress) -> Option<u16> {
+    async fn find_free(&self, progress: &WaitProgress) -> Option<Pick<'_>> {
         let free = self.free_permits(1, progress).await;
-        (!free.is_empty()).then(|| free[random_below(free.len())])
+        (!free.is_empty()).then(|| self.pick(free.len(), |index| free[index]))
     }
 
     /// Returns the permits that look free: a quorum reports the permit as free, or no master that

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use crate::helpers::*;
+use futures::future::try_join_all;
 use redquorum::{InvalidRequest, LockError, Permit, Redlock, Wait};
 use tokio::time::{Instant, sleep};
 
@@ -54,6 +55,36 @@ async fn assert_permits(sizes: &[usize]) {
                 .any(|permit| permit.number() == number)
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_of_one_process_fill_a_semaphore_with_one_command_each() {
+    for wait in [Wait::No, Wait::Forever] {
+        let masters = masters::<3>();
+        delay(&masters, &[5; 3]);
+        let redlock = redlock(&masters);
+        let request = || redlock.lock("gpu").one_of(64).wait(wait).into_future();
+        let began = Instant::now();
+        // The second half must avoid the permits that are held, and each half those that are tried.
+        let _first = try_join_all((0..32).map(|_| request())).await.unwrap();
+        let _second = try_join_all((0..32).map(|_| request())).await.unwrap();
+        assert_eq!(executed(&masters), [64; 3], "{wait:?}");
+        assert_eq!(began.elapsed(), ms(20), "{wait:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_of_one_process_share_out_the_permits_that_a_search_has_found() {
+    let masters = masters::<3>();
+    let rival = redlock(&masters);
+    let _half = rival.lock("gpu").some_of(32, 64).await.unwrap();
+    delay(&masters, &[5; 3]);
+    let redlock = redlock(&masters);
+    let began = Instant::now();
+    let requests = (0..32).map(|_| redlock.lock("gpu").one_of(64).try_once());
+    let _rest = try_join_all(requests).await.unwrap();
+    // A guess, a search, and a second attempt.
+    assert_eq!(began.elapsed(), ms(30));
 }
 
 /// Permits that are counted on each master would let three have two.
