@@ -10,6 +10,7 @@
 //! the background. So if that future is no longer polled, they expire, and block other requests for
 //! one TTL at most.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt;
 use std::mem;
@@ -25,6 +26,7 @@ use crate::api::kind::{Kind, sealed};
 use crate::api::permit::{check_permit_count, semaphore};
 use crate::api::request::Request;
 use crate::api::several::Guards;
+use crate::core::Vote;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
 use crate::format::permits;
 use crate::kinds::exclusive::Exclusive;
@@ -291,7 +293,7 @@ impl<'a> PermitCollector<'a> {
             let defers_to_waiters =
                 progress.may_queue_untried() && self.semaphore.has_waiters(has_waited).await;
             if !defers_to_waiters && missing() > 1 {
-                self.try_free_permits(held, missing(), progress).await;
+                self.try_free_permits(held, missing(), progress).await?;
             }
             if missing() > 0 {
                 let won = if defers_to_waiters {
@@ -330,18 +332,24 @@ impl<'a> PermitCollector<'a> {
     /// Tries to acquire up to `most` free permits in parallel. A refusal here does not use up one
     /// of the request's attempts. If permits are still missing, `collect` makes an ordinary attempt
     /// next, and counts the refusal of that attempt instead.
+    ///
+    /// Fails only for a request that does not wait, if too few permits are free.
     async fn try_free_permits(
         &self,
         held: &CollectedPermits,
         most: usize,
         progress: &WaitProgress,
-    ) {
+    ) -> Result<(), LockError> {
         let mut free = self.semaphore.free_permits(most, progress).await;
-        free.retain(|number| {
-            lock(held)
-                .iter()
-                .all(|own| permit_number(own) != usize::from(*number))
-        });
+        let own = BTreeSet::from_iter(lock(held).iter().map(permit_number));
+        let is_missing = |number: &u16| !own.contains(&usize::from(*number));
+        free.retain(is_missing);
+        if free.len() < most && progress.limits.never_queues() {
+            let mut missing = (0..self.semaphore.permits).filter(is_missing);
+            if let Some(taken) = missing.find(|number| free.binary_search(number).is_err()) {
+                self.fail_if_held(taken, held, progress).await?;
+            }
+        }
         free.truncate(most);
         for batch in free.chunks(MAX_CONCURRENT_ROUNDS) {
             let attempts = batch.iter().map(|number| async {
@@ -352,9 +360,31 @@ impl<'a> PermitCollector<'a> {
                 won.map(|lease| self.add_permit(held, lease)).is_ok()
             });
             if !join_all(attempts).await.contains(&true) {
-                return;
+                break;
             }
         }
+        Ok(())
+    }
+
+    /// Tries a permit that looks taken, before the request takes free ones that it would only have
+    /// to release. Fails if the masters confirm that the permit is busy. After any other result the
+    /// request goes on, because the read may have been incomplete or may be out of date.
+    async fn fail_if_held(
+        &self,
+        number: u16,
+        held: &CollectedPermits,
+        progress: &WaitProgress,
+    ) -> Result<(), LockError> {
+        let semaphore = &self.semaphore;
+        let attempt = semaphore.try_permit(number, Trigger::Repeat, None, progress);
+        match attempt.await {
+            Ok(lease) => self.add_permit(held, lease),
+            Err(error) if shows_holder(&error) => {
+                return Err(explain_refusal(semaphore, progress, error).await);
+            }
+            Err(_) => {}
+        }
+        Ok(())
     }
 
     /// Adds a newly acquired permit to `held`.
@@ -412,6 +442,15 @@ async fn keep_extending(
         due.retain(|lease| lease.spare_validity() <= window / 4 * 3);
         target.extend_all(&due).await;
     }
+}
+
+/// Whether a quorum has refused the attempt, and no master has granted it. After a split vote, the
+/// lock might still be free.
+fn shows_holder(error: &LockError) -> bool {
+    let LockError::Taken { report, needed, .. } = error else {
+        return false;
+    };
+    report.count(Vote::No) >= *needed && report.count(Vote::Yes) == 0
 }
 
 fn leases_of(held: &CollectedPermits) -> Vec<Arc<LeaseState>> {

@@ -136,6 +136,22 @@ async fn a_single_attempt_gets_all_or_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_that_does_not_wait_takes_no_permit_if_too_few_are_free() {
+    let masters = masters::<3>();
+    let _taken = occupy(&redlock(&masters), 1).await;
+    let redlock = redlock(&masters);
+    let request = || redlock.lock("gpu").some_of(64, 64);
+    for request in [request().wait(Wait::No), request().fail_if_busy()] {
+        let before = masters[0].executed();
+        let refused = request.await;
+        assert_matches!(&refused, Err(LockError::Taken { resource, .. }) if resource == "gpu");
+        redlock.settled().await;
+        let commands = masters[0].executed() - before;
+        assert!(commands <= 6, "{commands} commands");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_of_several_single_attempts_wins() {
     for delays in [[0, 0, 0], [1, 2, 3]] {
         let masters = masters::<3>();
