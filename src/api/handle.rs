@@ -36,8 +36,20 @@ pub struct LeaseHandle {
 /// The leases of a critical section that holds more than one lock.
 struct LeaseGroup {
     leases: Vec<Arc<LeaseState>>,
+    /// The same leases, sorted by resource. Created by the first search for a resource.
+    by_resource: OnceLock<Vec<Arc<LeaseState>>>,
     /// Cancelled when any of the leases ends. Created by the first call of `lost_token`.
     lost_token: OnceLock<CancellationToken>,
+}
+
+impl LeaseGroup {
+    fn by_resource(&self) -> &[Arc<LeaseState>] {
+        self.by_resource.get_or_init(|| {
+            let mut leases = self.leases.clone();
+            leases.sort_unstable_by(|one, other| one.resource().cmp(other.resource()));
+            leases
+        })
+    }
 }
 
 impl LeaseHandle {
@@ -49,6 +61,7 @@ impl LeaseHandle {
     pub(super) fn from_guards(guards: &[Guard]) -> Self {
         let group = (guards.len() > 1).then(|| LeaseGroup {
             leases: guards.iter().map(Guard::lease_state).cloned().collect(),
+            by_resource: OnceLock::new(),
             lost_token: OnceLock::new(),
         });
         Self {
@@ -104,10 +117,12 @@ impl LeaseHandle {
     /// The fencing token of one resource. `None` if the request was not fenced, or did not name the
     /// resource.
     pub fn fencing_token_of(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
-        let mut leases = self.leases();
-        leases
-            .find(|lease| lease.resource() == resource.as_ref())?
-            .fence()
+        let leases = match &self.group {
+            Some(group) => group.by_resource(),
+            None => slice::from_ref(&self.lease),
+        };
+        let found = leases.binary_search_by(|lease| lease.resource().cmp(resource.as_ref()));
+        leases[found.ok()?].fence()
     }
 
     /// The number of the permit, if the lock is a permit of a [semaphore](crate::Request::one_of).

@@ -1,5 +1,7 @@
 //! The locks of several resources: all or none.
 
+use std::cell::Cell;
+
 use futures::FutureExt;
 use futures::future::join_all;
 use redquorum::{HoldError, InvalidRequest, LeaseHandle, LockError, LossReason, MemoryMaster};
@@ -308,6 +310,38 @@ async fn a_fencing_token_of_several_locks_is_asked_for_by_resource() {
     };
     assert_eq!(both.clone().run(section).await.unwrap(), None);
     assert_eq!(both.hold(section).await.unwrap().unwrap(), None);
+}
+
+/// A resource's name that counts how often it is read, which is once for each comparison.
+struct CountedName<'a> {
+    name: &'a str,
+    reads: Cell<usize>,
+}
+
+impl AsRef<[u8]> for CountedName<'_> {
+    fn as_ref(&self) -> &[u8] {
+        self.reads.set(self.reads.get() + 1);
+        self.name.as_bytes()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fencing_token_among_many_is_found_in_a_few_comparisons() {
+    let redlock = redlock(&masters::<1>());
+    let names = Vec::from_iter((0..256).map(|number| number.to_string()));
+    // Counters start at the clock, so each gets a value of its own.
+    for name in &names {
+        drop(redlock.lock(name).fenced().await.unwrap());
+        sleep(ms(10)).await;
+    }
+    let held = redlock.lock_all(&names).fenced().await.unwrap();
+    for (name, guard) in names.iter().zip(held.iter()) {
+        let reads = Cell::new(0);
+        let counted = CountedName { name, reads };
+        let own = guard.lease().fencing_token().unwrap();
+        assert_eq!(held.fencing_token(&counted), Some(own));
+        assert!(counted.reads.get() <= 10, "{name}: {:?}", counted.reads);
+    }
 }
 
 /// The request gets one lock at once, and then waits for another. The default TTL is 10 s.
