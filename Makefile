@@ -146,6 +146,8 @@ bench: ## Compare with the baseline and other libraries (40 minutes); OUT=dir fo
 	cargo bench --locked -p redquorum-benches --bench outage -- $(OUT_OPTION)
 	cargo bench --locked -p redquorum-benches --bench listing -- $(OUT_OPTION)
 	cargo bench --locked -p redquorum-benches --bench costs -- $(OUT_OPTION)
+	cargo build --locked -p redquorum-cli --release
+	cargo bench --locked -p redquorum-benches --bench sizes -- $(OUT_OPTION)
 
 bench-regression: ## Compare with the last release (10 minutes); ARGS=--check fails if clearly over 5 % slower
 	@scripts/need redis-server cc git

@@ -12,6 +12,7 @@
 //! | `recovery.rs` | a fleet of clients after a fault of their TLS server |
 //! | `listing.rs` | listing locks beside an application's data, or beside markers |
 //! | `costs.rs` | commands, connections and memory on a server |
+//! | `sizes/` | the round trips of each call, and how its cost grows with its input |
 //! | `core.rs` | the decisions of the pure core, in nanoseconds |
 //! | `instructions.rs` | instructions and allocations of one lock |
 //!
