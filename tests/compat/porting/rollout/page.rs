@@ -1,6 +1,8 @@
 //! The port of `using` in `docs/migrating.md`.
 
-use redquorum::{Builder, HoldError, Redlock};
+use std::time::Duration;
+
+use redquorum::{Builder, HoldError, Redlock, Wait};
 
 use super::client::OLD_TTL;
 use crate::ports::guard;
@@ -11,5 +13,8 @@ pub fn configure(masters: &[String]) -> Builder {
 
 pub async fn sell(redlock: &Redlock, work: impl Future<Output = ()>) -> Result<(), HoldError> {
     let request = redlock.lock("stock:42").ttl(OLD_TTL);
-    request.hold(|_lease| work).await
+    let request = request
+        .wait(Wait::Forever)
+        .max_outage(Duration::from_secs(60));
+    request.finish_on_loss().hold(|_lease| work).await
 }
