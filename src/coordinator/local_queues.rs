@@ -153,9 +153,6 @@ impl LocalQueues {
         key: &[u8],
         hold: Option<Duration>,
     ) -> bool {
-        if let Some((semaphore, number)) = permits::parse_key(key) {
-            self.with_queue(&semaphore, |queue| queue.on_permit(client, master, number));
-        }
         self.notify(key, |queue, number| {
             let call = Call::new((master, number));
             queue.on_called(client, Call { hold, ..call })
@@ -165,6 +162,15 @@ impl LocalQueues {
     /// See [`LocalQueue::on_reminded`].
     pub(crate) fn on_reminded(&self, client: ClientName, key: &[u8]) -> bool {
         self.notify(key, |queue, _| queue.on_reminded(client))
+    }
+
+    /// Has the key's waiters join again, because `client` has just left this master's queue.
+    pub(crate) fn on_left(&self, client: ClientName, master: usize, key: &[u8]) {
+        if !self.on_reminded(client, key)
+            && let Some((semaphore, _)) = permits::parse_key(key)
+        {
+            self.with_queue(&semaphore, |queue| queue.on_declined(client, master));
+        }
     }
 
     /// Handles a reconnection: wakes the heads that are in no master's queue.

@@ -429,6 +429,10 @@ impl Listener for NotificationRouter {
         self.local_queues.on_reminded(self.name, key)
     }
 
+    fn on_left(&self, key: &[u8]) {
+        self.local_queues.on_left(self.name, self.master, key);
+    }
+
     fn on_wanted(&self, key: &[u8]) -> bool {
         self.local_queues.on_wanted(self.name, key)
     }

@@ -209,6 +209,10 @@ pub(crate) trait Listener: Send + Sync {
     /// This process must join the key's queue again. Returns whether a local task will do that.
     fn on_reminded(&self, key: &[u8]) -> bool;
 
+    /// This process has answered a message by leaving the key's queue. A task that has joined before
+    /// that has lost its entry.
+    fn on_left(&self, key: &[u8]);
+
     /// Another process waits for a lock that this process holds or held. Returns whether a local
     /// task holds or awaits the lock, and so will call the other process.
     fn on_wanted(&self, key: &[u8]) -> bool;
@@ -227,8 +231,7 @@ pub(crate) trait Listener: Send + Sync {
         };
         if !is_handled {
             leave();
-            // A task may have joined just now, and lose its entry by that.
-            self.on_reminded(key);
+            self.on_left(key);
         }
     }
 }

@@ -64,6 +64,7 @@ impl LocalQueue {
             return false;
         }
         self.others_may_wait = true;
+        self.declined.clear();
         self.calls
             .latest
             .retain(|other| other.master != call.master);
@@ -74,19 +75,12 @@ impl LocalQueue {
         true
     }
 
-    /// Passing on a permit that the head can't use takes the process out of that master's queue, so the
-    /// head joins again. It stops doing so after a few, or such a permit could go round for ever.
-    pub(in crate::coordinator) fn on_permit(
-        &mut self,
-        client: ClientName,
-        master: usize,
-        number: u16,
-    ) {
+    /// Passing on a permit that the head can't use has taken the process out of that master's queue, so
+    /// the head joins again. It stops doing so after a few, or such a permit could go round for ever.
+    pub(in crate::coordinator) fn on_declined(&mut self, client: ClientName, master: usize) {
         const MOST_DECLINED: usize = 3;
         let declined = self.declined.iter().filter(|other| **other == master);
-        if self.can_use(number) {
-            self.declined.clear();
-        } else if declined.count() < MOST_DECLINED && self.on_reminded(client) {
+        if declined.count() < MOST_DECLINED && self.on_reminded(client) {
             self.declined.push(master);
         }
     }

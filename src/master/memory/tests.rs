@@ -34,6 +34,7 @@ impl Listener for Recorder {
     fn on_wanted(&self, key: &[u8]) -> bool {
         self.record("wanted", key)
     }
+    fn on_left(&self, _: &[u8]) {}
     fn on_changed(&self, _: &[u8]) {}
     fn on_all_changed(&self) {}
     fn on_disconnected(&self) {}
