@@ -17,7 +17,7 @@ use crate::support::server::Server;
 #[test]
 fn the_page_shows_the_code_that_runs_here() {
     let page = include_str!("../../../../docs/migrating.md");
-    let call = "request.hold(";
+    let call = ".finish_on_loss().hold(";
     assert!(page.contains(call) && include_str!("page.rs").contains(call));
 
     let rustdoc = include_str!("../../../../src/api/builder/locks.rs");
