@@ -21,7 +21,7 @@
 //! ```
 //!
 //! A server that has just started may have forgotten locks, so `connect` waits about 11 s for those
-//! to expire.
+//! to expire, and longer behind Sentinel or in a cluster.
 //!
 //! # API
 //!

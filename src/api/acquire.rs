@@ -87,10 +87,11 @@ impl<K: Kind> Request<K> {
     /// restart or a failover of the masters. If several clients ask for a free lock meanwhile, one
     /// of them gets it. With a wait of zero, also from the builder, the option has no effect.
     ///
-    /// With the default TTL, a restarted server grants no locks for another 11 s. If the server is
-    /// back within the default wait, that wait grows to outlast this quarantine, to twice its length
-    /// at most. It does not grow for a quarantine that is longer than the wait itself, as with a TTL
-    /// of 15 s or more. A wait that you have set never grows, so allow for the quarantine in it.
+    /// A restarted server grants no locks until its
+    /// [pause](crate::guide::operations#restart-quarantine) is over. If the server is back within
+    /// the default wait, that wait grows to outlast the pause, to twice its length at most. It does
+    /// not grow for a pause that is longer than the wait itself, as with a TTL of 15 s or more. A
+    /// wait that you have set never grows, so allow for the pause in it.
     ///
     /// ```no_run
     /// # async fn send_reminders() {}
@@ -144,8 +145,11 @@ impl<K: Kind> Request<K> {
     /// Asks for the lock, without waiting for others to release it. If several clients ask
     /// for a free lock at the same moment, one client gets the lock.
     ///
-    /// **The call also fails while the masters stall, and for about 11 s after they restart.**
-    /// To skip work only if somebody else has the lock, use [`fail_if_busy`](Self::fail_if_busy).
+    /// **The call also fails while the masters stall, and in the
+    /// [pause](crate::guide::operations#restart-quarantine) after they restart.** Then no client
+    /// gets the lock. So to skip work that somebody must do, use
+    /// [`fail_if_busy`](Self::fail_if_busy). `try_once` suits a caller that can't wait, and whose
+    /// work a later call makes up for, such as refreshing a cache:
     ///
     /// ```no_run
     /// # use std::time::Duration;

@@ -73,7 +73,8 @@ impl Builder {
     /// ```
     ///
     /// **On servers that have just started, `connect` takes about 11 s**, because a new server is
-    /// in [quarantine](Self::restart_quarantine) and grants no locks.
+    /// in [quarantine](Self::restart_quarantine) and grants no locks. Behind Sentinel and in a
+    /// cluster, it takes [10 s longer](crate::guide::operations#failover).
     ///
     /// `connect` waits for as long as a request does by default: 15 s, or longer if a master can
     /// fail over. If the builder's [`wait`](Self::wait) is longer, that wait is the limit. The
