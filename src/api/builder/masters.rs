@@ -48,9 +48,10 @@ impl Builder {
 
     /// Adds one master: the primary of a group of servers behind Sentinel. `master` is the
     /// primary's URL with the group's name in place of the host, as in
-    /// `redis://user:password@mymaster`. List all sentinels if you can. One sentinel is enough: the
-    /// client learns the others from that sentinel, and ignores a sentinel that is cut off from the
-    /// others.
+    /// `redis://user:password@mymaster`. List all sentinels if you can. The client learns the
+    /// others from those that you list, so a new client finds no primary while all of those are
+    /// down. It ignores a sentinel that is cut off from the others, but can
+    /// [miss that](crate::guide::operations#sentinel) in a group of six or more.
     ///
     /// Independent groups may have the same name. Reports then add a sentinel's address to the
     /// name.
