@@ -1,4 +1,4 @@
-//! A service that refuses a write when a later owner of the lock has read or written: with
+//! A service that refuses a write when a later holder of the lock has read or written: with
 //! 412, Precondition Failed.
 
 use std::io;

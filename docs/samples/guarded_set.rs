@@ -1,4 +1,4 @@
-//! A write to Redis that is refused when a later owner of the lock has read or written.
+//! A write to Redis that is refused when a later holder of the lock has read or written.
 //! Needs `redis = { version = "1.8", features = ["script", "tokio-comp"] }`.
 
 use redis::RedisResult;
@@ -17,7 +17,7 @@ pub async fn get(
     read.arg(fencing_token).invoke_async(connection).await
 }
 
-/// Says whether it was written; if not, the writer is not the owner any more.
+/// Says whether it was written; if not, the writer is not the holder any more.
 pub async fn set(
     connection: &mut MultiplexedConnection,
     key: &str,

@@ -1,4 +1,4 @@
-//! A write to a database that is refused when a later owner of the lock has read or written.
+//! A write to a database that is refused when a later holder of the lock has read or written.
 
 use rusqlite::{Connection, OptionalExtension, Result};
 
@@ -18,7 +18,7 @@ pub fn amount(db: &Connection, id: &str, fencing_token: u64) -> Result<Option<i6
         .optional()
 }
 
-/// Says whether it was written; if not, the writer is not the owner any more, or
+/// Says whether it was written; if not, the writer is not the holder any more, or
 /// there is no such row.
 pub fn set_amount(db: &Connection, id: &str, amount: i64, fencing_token: u64) -> Result<bool> {
     let token = i64::try_from(fencing_token).expect("a fencing token is below 2^53");

@@ -97,7 +97,7 @@ impl Guard {
     }
 
     /// Whether the lease has time left, and no loss of the lock is known. The lease may end right
-    /// after the call, so use [`ensure`](Self::ensure) before a step that matters.
+    /// after the call, so use [`reserve`](Self::reserve) before a step that matters.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
@@ -146,11 +146,12 @@ impl Guard {
         reserve(slice::from_ref(&self.lease), wanted).await
     }
 
-    /// Checks that at least `wanted` is left of the lease, without extending the lock.
+    /// Checks that at least `wanted` is left of the lease. This call is for code that can't await.
+    /// Elsewhere use [`reserve`](Self::reserve), because `ensure` neither extends the lock, nor
+    /// keeps it taken if a section is dropped.
     ///
     /// Even on healthy masters, an [auto-extended](crate::Request::auto_extend) lease falls to
-    /// about two thirds of its TTL before each extension. So if `wanted` is more than half the TTL,
-    /// use [`reserve`](Self::reserve).
+    /// about two thirds of its TTL before each extension. So ask for half the TTL at most.
     ///
     /// # Errors
     ///

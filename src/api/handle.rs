@@ -154,7 +154,7 @@ impl LeaseHandle {
     }
 
     /// Checks that at least `wanted` is left of the lease, without extending the lock; see
-    /// [`Guard::ensure`]. If `wanted` is more than half the TTL, use [`reserve`](Self::reserve).
+    /// [`Guard::ensure`]. In code that can await, use [`reserve`](Self::reserve).
     ///
     /// # Errors
     ///

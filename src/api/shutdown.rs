@@ -87,7 +87,7 @@ impl Redlock {
     ///    until a quorum has confirmed it, or the key's TTL has passed. In the second case, the key
     ///    can live for one more TTL if an extension was held up in the network.
     ///
-    /// A shutdown never takes a lock from a guard, because the guard's owner may be in the middle
+    /// A shutdown never takes a lock from a guard, because the holder may be in the middle
     /// of a write. Code that holds a guard can watch [`shutting_down`](Self::shutting_down). In a
     /// forked child, the call does not wait for guards and requests that were inherited from the
     /// parent.

@@ -6,7 +6,7 @@ pub enum Vote {
     /// The master did what it was asked: it granted the lock, or found the token and extended or
     /// removed the key.
     Yes,
-    /// The master refused: the lock has another owner, or the key does not have the token.
+    /// The master refused: the lock has another holder, or the key does not have the token.
     No,
     /// The master has no vote: the master was unreachable or timed out, the connection broke, or
     /// the reply was an error. The command may still have been executed, or may be executed later.

@@ -34,7 +34,7 @@ pub enum LossReason {
     /// came to its deadline.
     #[error("it was held for as long as `max_hold` allows")]
     MaxHold,
-    /// The owner released the lock, or dropped its guard.
+    /// The holder released the lock, or dropped its guard.
     #[error("its holder has released it")]
     Released,
     /// The [heartbeat](crate::Request::heartbeat) was overdue, so the lock was not extended, and
