@@ -47,8 +47,8 @@ pub enum LockKind {
 pub struct HolderInfo {
     /// The holder's [label](crate::Builder::owner), if any. Escape the label before printing.
     pub owner: Option<String>,
-    /// Which process holds the lock, and since when. `None` unless the holder has a label, and also
-    /// for the leader of an election and for a client older than 0.2.0.
+    /// Which process holds the lock, and since when. `None` if the lock's value does not state
+    /// that, as for a holder without a label, or the leader of an election.
     pub origin: Option<Origin>,
     /// How the run has ended, if this is the [marker](crate::Redlock::markers) of a run. `None` if
     /// the run is still going on, if it ended without a result, as in a crash or a panic, or if the
