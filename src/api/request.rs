@@ -183,7 +183,9 @@ impl Request {
     /// ```
     ///
     /// Each permit is a separate lock. Permit 3 of `gpu` is the lock `{gpu}:permit:3`. All clients
-    /// must ask for the same number of permits, which may be 1 to 1 024.
+    /// must ask for the same number of permits, which may be 1 to 1 024. A request does not see the
+    /// permits above its own number. So if you lower the number, the old one applies until the last
+    /// client that asks for it has finished.
     ///
     /// If all permits are taken, *processes* take turns, and each serves its own requests in order
     /// of arrival. So a request can overtake an earlier one of a process that has many.
