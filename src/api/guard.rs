@@ -372,8 +372,9 @@ impl Guard {
     /// timeout](crate::Builder::master_timeout), 1 s by default. It then waits briefly for the
     /// other masters: for as long as the quorum took, or 5 ms if that is more. This extra wait ends
     /// early once the whole call has lasted for the short master timeout, 50 ms by default. There is
-    /// no extra wait if another task of this process gets its turn. If a master has not answered by
-    /// then, the release is repeated in the background until the master answers.
+    /// no extra wait for a master that is known to be slower than that, or if another task of this
+    /// process gets its turn. If a master does not answer, the release is repeated in the background
+    /// until it does.
     ///
     /// If lines are still on their way [to the log](crate::guide::runtime#logs-and-metrics), the call then waits
     /// for them: up to 1 s if the lock was lost, and otherwise up to 100 ms.

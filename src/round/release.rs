@@ -256,10 +256,11 @@ impl Release {
     }
 
     /// Waits for the verdict. Slower masters that may have the key then get as much time again as the
-    /// verdict took, but only until the short timeout has passed.
+    /// verdict took, but only until the short timeout has passed. A master that is already further behind
+    /// gets no time, or it would delay every release.
     ///
-    /// After a hand-over they get none, because the next attempt follows the release on each connection.
-    /// A caller that waited for them would often ask again too late to be handed the lock back.
+    /// Nor does any master after a hand-over, because the next attempt follows the release on each
+    /// connection. A caller that waited would often ask again too late to be handed the lock back.
     pub(crate) async fn confirm(&mut self) -> ReleaseVerdict {
         let started = Instant::now();
         let verdict = self.verdict().await;
@@ -268,7 +269,9 @@ impl Release {
             let taken = started.elapsed();
             let left = self.replies.short_timeout().saturating_sub(taken);
             let grace = taken.max(RELEASE_GRACE).min(left);
-            let is_wanted = |master| unconfirmed.contains(master);
+            let (masters, now) = (self.replies.masters(), Instant::now());
+            let prompt = masters.select(|master| masters.all[master].lag(now) <= taken + grace);
+            let is_wanted = |master| unconfirmed.intersection(prompt).contains(master);
             self.replies.await_replies(grace, is_wanted).await;
         }
         self.state.delays_exit = false;

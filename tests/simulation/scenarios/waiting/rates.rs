@@ -101,10 +101,10 @@ fn p3_random_arrivals_keep_their_rate_beside_a_slow_master() {
 
 #[test]
 fn p3_a_process_without_rivals_keeps_its_rate_beside_a_slow_master() {
-    for delay in [30, 200] {
+    for (tasks, delay) in [(1, 30), (2, 200), (16, 30), (16, 200)] {
         assert_keeps_rate(&Plan {
             clients: 1,
-            tasks: 16,
+            tasks,
             ..brief(Load::Plain, &[Slow(ms(delay))])
         });
     }
