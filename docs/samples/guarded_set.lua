@@ -1,7 +1,7 @@
--- Sets a value unless a later owner of the lock has read or written it.
+-- Sets a value unless a later holder of the lock has read or written it.
 -- KEYS[1]: the value; KEYS[2]: the highest fencing token that has read or written it;
 -- ARGV[1]: the new value; ARGV[2]: the writer's fencing token.
--- 1: written, 0: refused, the writer is not the owner any more.
+-- 1: written, 0: refused, the writer is not the holder any more.
 if not string.match(ARGV[2], '^%d+$') then
   return redis.error_reply('ERR the fencing token is no number')
 end
