@@ -238,7 +238,14 @@ impl<'a> Waiter<'a> {
                 Next::Join { is_stuck } => {
                     match self.shortest_poll().checked_sub(began.elapsed()) {
                         Some(time) if !time.is_zero() => time,
-                        _ => return Outcome::JoinAgain { is_stuck },
+                        _ => {
+                            // After a short wait, the missing replies may be on their way.
+                            let has_waited = replies.is_complete()
+                                || replies.elapsed() >= replies.short_timeout();
+                            return Outcome::JoinAgain {
+                                is_stuck: is_stuck && has_waited,
+                            };
+                        }
                     }
                 }
             };

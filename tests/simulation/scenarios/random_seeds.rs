@@ -308,7 +308,10 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     let unanswered_joins = [394, 802, 857];
     // A distant client makes a fair request soon after its handshake, in which it read the masters' clocks.
     let first_clock_readings = [773];
+    // A fair request joins twice as a minimum hold ends, each time before all masters have replied.
+    let ending_holds = [877];
     let seeds = (0..150)
+        .chain(ending_holds)
         .chain(unanswered_joins)
         .chain(first_clock_readings)
         .chain(reserved_times)
