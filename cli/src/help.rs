@@ -141,9 +141,9 @@ JSON fields:
 
 pub const LIST: &str = "\
 Names:
-  A byte that is not UTF-8 or is part of a control character is printed as \\xNN, and so is a space
-  at either end of a name. `who`, `list`, `top` and `unlock` accept a name in that form. A backslash
-  is printed as \\x5c where it would begin such an escape, and otherwise stands for itself.
+  A byte that is not UTF-8 or is part of an invisible character is printed as \\xNN, and so is a
+  space at either end of a name. `who`, `list`, `top` and `unlock` accept a name in that form. A
+  backslash is printed as \\x5c where it would begin such an escape, and otherwise stands for itself.
 
 JSON fields:
   `key_prefix`, `locks`, `missing_masters`

@@ -62,7 +62,7 @@ impl fmt::Display for Name {
                     '\\' => leading_escape(&self.0[position..]).is_some(),
                     // In a table, a space at either end would look like padding.
                     ' ' => position == 0 || end == self.0.len(),
-                    _ => is_unsafe(character),
+                    _ => is_unsafe(character) || is_invisible(character),
                 };
                 if needs_escape {
                     write_escapes(f, &self.0[position..end])?;
@@ -82,6 +82,12 @@ impl fmt::Debug for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\"{self}\"")
     }
+}
+
+/// Whether this is a character such as a zero-width or no-break space. `escape_debug` knows those. It
+/// also escapes a combining mark, but only at the start of a text.
+fn is_invisible(character: char) -> bool {
+    !character.is_ascii() && format!("a{character}").escape_debug().count() > 2
 }
 
 fn write_escapes(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
@@ -108,13 +114,16 @@ mod tests {
 
     #[test]
     fn only_what_a_terminal_would_hide_or_confuse_is_escaped() {
-        let cases: [(&[u8], &str); 7] = [
+        let cases: [(&[u8], &str); 10] = [
             ("注文 \"7\"".as_bytes(), "注文 \"7\""),
             (br"App\Jobs\xml\n", r"App\Jobs\xml\n"),
             (br"by\x2duuid", r"by\x2duuid"),
             (b"\xff\0\n", r"\xff\x00\x0a"),
             (br"\xff", r"\x5cxff"),
             (b" a b ", r"\x20a b\x20"),
+            ("a\u{200b}".as_bytes(), r"a\xe2\x80\x8b"),
+            ("a\u{a0}".as_bytes(), r"a\xc2\xa0"),
+            ("हिंदी".as_bytes(), "हिंदी"),
             ("\u{202e}".as_bytes(), r"\xe2\x80\xae"),
         ];
         for (name, printed) in cases {
