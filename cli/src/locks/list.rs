@@ -106,27 +106,28 @@ impl List {
     }
 }
 
-/// The age and the process are those of the oldest holder that states them.
+/// The age and the process are those of the oldest holder that states them, or of a marker's run.
 fn lock_row(lock: &LockInfo) -> [String; 8] {
     let mut kind = lock.kind.to_string();
     let mut holders = holder_names(&lock.holders);
+    let origins = lock.holders.iter().flat_map(|holder| &holder.origin);
+    let mut origin = origins.min_by_key(|origin| origin.since);
     if let Some(holder) = ran_by(lock) {
         kind = "marker".to_owned();
+        origin = holder.origin.as_ref();
         holders = format!("{} ({})", label(holder), describe_run(lock, holder));
     } else if is_marker(&lock.resource) && lock.kind != LockKind::Permits {
         // This is a half-written marker or a lock with a marker's name. Both block the run.
         holders += " (blocks this run)";
     }
-    let origins = lock.holders.iter().flat_map(|holder| &holder.origin);
-    let oldest = origins.min_by_key(|origin| origin.since);
     [
         Name::new(&lock.resource).to_string(),
         kind,
         lock.holders.len().to_string(),
         lock.waiters.to_string(),
         time(time_left(lock)),
-        oldest.map_or("-".to_owned(), |origin| time(age(origin))),
-        oldest.map_or("-".to_owned(), process),
+        origin.map_or("-".to_owned(), |origin| time(age(origin))),
+        origin.map_or("-".to_owned(), process),
         holders,
     ]
 }

@@ -54,11 +54,13 @@ pub fn is_committed_marker(lock: &LockInfo, holder: &HolderInfo) -> bool {
     holder.state == HolderState::MinHold && is_marker(&lock.resource)
 }
 
-/// The client that ran the job, if `lock` is a committed marker.
+/// The client that ran the job, if `lock` is a committed marker. A master that was down may still have
+/// the marker of an earlier run, so this is the latest.
 pub fn ran_by(lock: &LockInfo) -> Option<&HolderInfo> {
     lock.holders
         .iter()
-        .find(|holder| is_committed_marker(lock, holder))
+        .filter(|holder| is_committed_marker(lock, holder))
+        .max_by_key(|holder| holder.origin.as_ref().map(|origin| origin.since))
 }
 
 /// How the run of a committed marker has ended: `succeeded`, `failed`, or `started` if the masters

@@ -72,3 +72,24 @@ async fn a_marker_of_until_success_without_a_result_is_a_success() {
     fleet[0].run(&set).await;
     assert_state(&host, "job", "succeeded").await;
 }
+
+/// One master was down while the marker of a failed run was freed, and the job ran again.
+#[tokio::test]
+async fn of_two_runs_the_later_one_is_shown() {
+    for stale in 0..3 {
+        let (host, fleet) = Host::with_masters(3).await;
+        for master in 0..3 {
+            let origin = if master == stale {
+                "[1799107200000,11@h1,failed]"
+            } else {
+                "[1799107260000,22@h1,succeeded]"
+            };
+            let value = format!("{origin}h1:0123456789ab0f8fad5bd9cb869fa16570867728950e-kept");
+            let set = format!("SETEX {{job}}:once:x:run 600 {value}");
+            fleet[master].run(&set).await;
+        }
+        let listed = host.run("redquorum list --markers").await;
+        listed.gave(0, "(succeeded");
+        listed.gave(0, "pid 22");
+    }
+}
