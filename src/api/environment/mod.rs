@@ -149,6 +149,7 @@ impl Overrides {
                 parse::check_exists(path).map_err(|reason| self.blame(variable, reason))?;
                 *setting = Some(path.to_owned());
             } else if let Some(path) = setting {
+                parse::check_length(path).map_err(|reason| self.blame(variable, reason))?;
                 *path = directory.join(&*path);
             }
         }

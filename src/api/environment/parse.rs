@@ -13,6 +13,8 @@ use crate::master::Route;
 use crate::settings::risk::Risk;
 use crate::settings::stray;
 
+const MAX_PATH_LEN: usize = 4096;
+
 pub(super) const REMEDY: &str =
     "write the bare value, since an env file can pass on all that follows the =";
 
@@ -72,7 +74,18 @@ pub(super) fn config_file(path: &Path) -> Result<Config, String> {
     Err(NO_FEATURE.to_owned())
 }
 
+/// Refuses a path that Linux would refuse too, so that no error quotes it.
+pub(super) fn check_length(path: &Path) -> Result<(), String> {
+    match path.as_os_str().len() {
+        0..MAX_PATH_LEN => Ok(()),
+        length => Err(format!(
+            "a path must have under {MAX_PATH_LEN} bytes, and this one has {length}; give the file's name, not its content"
+        )),
+    }
+}
+
 pub(super) fn check_exists(path: &Path) -> Result<(), String> {
+    check_length(path)?;
     let Err(error) = path.metadata() else {
         return Ok(());
     };

@@ -11,6 +11,7 @@ async fn settings_past_their_limits_are_refused_briefly() {
     for (config, limit) in [
         (format!("{master}key-prefix = '{long}'"), "8191"),
         (format!("{master}key-prefix = '{long} '"), "8191"),
+        (format!("{master}password-file = '{long}'"), "4096"),
         (format!("masters = {many:?}"), "at most 64"),
         (format!("masters = 'redis://{long}:port'"), "65536"),
     ] {
