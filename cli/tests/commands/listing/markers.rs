@@ -89,7 +89,6 @@ async fn of_two_runs_the_later_one_is_shown() {
             fleet[master].run(&set).await;
         }
         let listed = host.run("redquorum list --markers").await;
-        listed.gave(0, "(succeeded");
-        listed.gave(0, "pid 22");
+        listed.gave(0, "pid 22 on h1  h1 (succeeded");
     }
 }
