@@ -158,7 +158,7 @@ impl<'a> Waiter<'a> {
                     let callers = if is_first { masters.every() } else { callers };
                     return Some(match self.take_offer(place, callers) {
                         // The masters may keep naming permits that are not free on a quorum.
-                        Some(_) if self.futile_calls >= MOST_FUTILE_CALLS => Trigger::Retry,
+                        Some(_) if self.futile_calls > MOST_FUTILE_CALLS => Trigger::Retry,
                         Some(permit) => permit,
                         None => Trigger::called_by(callers),
                     });
