@@ -2,14 +2,19 @@
 //!
 //! `make bench-core`.
 
+// The library keeps its core private, and uses more of it than this crate does.
+#[allow(dead_code, unused_imports)]
+#[path = "../src/core/mod.rs"]
+mod core;
+
 use std::hint::black_box;
 use std::time::Duration;
 
-use criterion::{Criterion, criterion_group, criterion_main};
-use redquorum::core::{
+use crate::core::{
     AcquireRound, AcquireVerdict, Backoff, Drift, ExtendRound, FenceRound, Moment, Quorum,
     ReleaseRound, Terms, Ttl, Vote, lead,
 };
+use criterion::{Criterion, criterion_group, criterion_main};
 
 const MASTERS: usize = 5;
 const STARTED: Moment = Moment::from_origin(Duration::from_secs(1));

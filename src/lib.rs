@@ -10,7 +10,7 @@
 //!     tracing_subscriber::fmt::init();
 //!     let masters = std::env::var("REDQUORUM_MASTERS").unwrap_or("redis://127.0.0.1".into());
 //!     let builder = redquorum::Redlock::builder().masters([masters]);
-//!     let redlock = builder.connect().await?;
+//!     let redlock = builder.key_prefix("lock:").connect().await?;
 //!
 //!     let updating = redlock.lock("stock:42").run(async |_lease| {
 //!         println!("the stock is updated"); // your work, however long it takes
@@ -52,16 +52,14 @@
 //! | use locks in a program that is not async | [`blocking`] |
 //! | test a service that uses locks | `MemoryMaster`, with the feature `testing` |
 //! | know what runs in the background: threads, `fork`, and the log's queue | [`guide::runtime`] |
-//! | see how the algorithm decides | [`core`] |
 //!
 //! # Cargo features
 //!
 //! Cargo enables a dependency's features for the whole program, so some of these features affect
 //! your own code too. The manual says [which TLS feature to
-//! choose](guide::operations#tls-and-credentials).
+//! choose](guide::operations#tls-and-credentials). Whatever you choose, the library makes rustix call
+//! the kernel through libc, and makes redis 1.x prefer tokio to smol inside a tokio runtime.
 //!
-//! - `redis` is the default; without the feature, only [`core`] is left. The feature makes rustix
-//!   call the kernel through libc, and makes redis 1.x prefer tokio to smol inside a tokio runtime.
 //! - `config` lets [`Builder::from_env`] read the command's config file, and the variables that are
 //!   durations. It includes `serde`.
 //! - `metrics` reports [counters, gauges and histograms](guide::monitoring), which start at zero. A
@@ -86,86 +84,61 @@
 //! `custom-provider` or overrides `tls-native-tls`. In those builds, the library notices a missing
 //! provider only by catching the panic of rustls.
 
-// The links above point to items that need the `redis` feature.
-#![cfg_attr(not(feature = "redis"), allow(rustdoc::broken_intra_doc_links))]
-// On docs.rs, each item shows the feature that it needs, except the default feature.
-#![cfg_attr(docsrs, feature(doc_cfg), doc(auto_cfg(hide(feature = "redis"))))]
+// On docs.rs, each item shows the feature that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 // Only the threads for the log and the metrics may call the program's subscriber or recorder (S28).
 #![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod core;
-
-#[cfg(feature = "redis")]
 mod api;
-#[cfg(feature = "redis")]
 mod attempt;
-#[cfg(feature = "redis")]
 mod coordinator;
-#[cfg(feature = "redis")]
+pub mod core;
 mod error;
-#[cfg(feature = "redis")]
 mod format;
-#[cfg(feature = "redis")]
 pub mod guide;
-#[cfg(feature = "redis")]
 mod health;
-#[cfg(feature = "redis")]
 mod kinds;
-#[cfg(feature = "redis")]
 mod lease;
-#[cfg(feature = "redis")]
 mod master;
 #[cfg(feature = "metrics")]
 mod metrics;
-#[cfg(feature = "redis")]
 mod recipes;
-#[cfg(feature = "redis")]
 mod round;
-#[cfg(feature = "redis")]
 mod runtime;
-#[cfg(feature = "redis")]
 mod settings;
-#[cfg(feature = "redis")]
+#[doc(hidden)]
+pub mod text;
 mod waiting;
 
-#[cfg(feature = "redis")]
 #[doc(no_inline)]
 pub use tokio_util::sync::CancellationToken;
 
-#[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::api::admin::overview;
 #[cfg(feature = "serde")]
 pub use crate::api::config::{Cluster, Config, Sentinel};
-#[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::api::environment;
-#[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::coordinator::events;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub use crate::coordinator::leak_detector::LeakDetector;
-#[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::format::marker;
-#[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::health::clients;
 #[cfg(feature = "testing")]
 pub use crate::master::MemoryMaster;
 /// The version of the redis crate whose clients [`Builder::redis_clients`] takes.
-#[cfg(feature = "redis")]
 #[doc(no_inline)]
 pub use crate::master::client_crate as redis;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub use crate::runtime::simulation;
-#[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::settings::stray;
-#[cfg(feature = "redis")]
 pub use crate::{
     api::{
         admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind, Origin},

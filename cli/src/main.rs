@@ -24,6 +24,7 @@ mod settings;
 mod signals;
 mod status;
 mod stderr;
+mod table;
 mod top;
 mod usage;
 mod waiting;

@@ -2,13 +2,15 @@
 //!
 //! A name is any bytes. A byte that a terminal would not show faithfully is written as `\xNN`, and
 //! the same text is read back as that byte. All other text stands for itself, so a name such as
-//! `App\Jobs\Sync` or systemd's `dev-disk-by\x2duuid` needs no escape.
+//! `App\Jobs\Sync` or systemd's `dev-disk-by\x2duuid` needs no escape. A dash at the start is
+//! escaped too, or the name would be taken for a flag.
 
 use std::ffi::OsString;
 use std::fmt::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 
-use crate::output::is_unsafe;
+use redquorum::text::is_unprintable;
+
 use crate::settings::Settings;
 
 /// The length of `\xNN`.
@@ -44,7 +46,8 @@ impl From<OsString> for Name {
         let mut bytes = Vec::new();
         let mut rest = argument.as_bytes();
         while let Some(&first) = rest.first() {
-            let (byte, length) = leading_escape(rest).map_or((first, 1), |byte| (byte, ESCAPE_LEN));
+            let (byte, length) = leading_escape(rest, bytes.is_empty())
+                .map_or((first, 1), |byte| (byte, ESCAPE_LEN));
             bytes.push(byte);
             rest = &rest[length..];
         }
@@ -59,10 +62,11 @@ impl fmt::Display for Name {
             for character in chunk.valid().chars() {
                 let end = position + character.len_utf8();
                 let needs_escape = match character {
-                    '\\' => leading_escape(&self.0[position..]).is_some(),
+                    '\\' => leading_escape(&self.0[position..], position == 0).is_some(),
+                    '-' => position == 0,
                     // In a table, a space at either end would look like padding.
                     ' ' => position == 0 || end == self.0.len(),
-                    _ => is_unsafe(character) || is_invisible(character),
+                    _ => is_unprintable(character),
                 };
                 if needs_escape {
                     write_escapes(f, &self.0[position..end])?;
@@ -84,25 +88,19 @@ impl fmt::Debug for Name {
     }
 }
 
-/// Whether this is a character such as a zero-width or no-break space. `escape_debug` knows those. It
-/// also escapes a combining mark, but only at the start of a text.
-fn is_invisible(character: char) -> bool {
-    !character.is_ascii() && format!("a{character}").escape_debug().count() > 2
-}
-
 fn write_escapes(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
     bytes.iter().try_for_each(|byte| write!(f, "\\x{byte:02x}"))
 }
 
 /// The byte that the text's first four bytes stand for, if they are an escape. Only a byte that is
 /// ever printed as an escape has one.
-fn leading_escape(text: &[u8]) -> Option<u8> {
+fn leading_escape(text: &[u8], starts_name: bool) -> Option<u8> {
     let [b'\\', b'x', high, low, ..] = *text else {
         return None;
     };
     let digit = |digit: u8| char::from(digit).to_digit(16);
     let byte = (16 * digit(high)? + digit(low)?) as u8;
-    (byte == b'\\' || !byte.is_ascii_graphic()).then_some(byte)
+    (byte == b'\\' || starts_name && byte == b'-' || !byte.is_ascii_graphic()).then_some(byte)
 }
 
 #[cfg(test)]
@@ -114,7 +112,9 @@ mod tests {
 
     #[test]
     fn only_what_a_terminal_would_hide_or_confuse_is_escaped() {
-        let cases: [(&[u8], &str); 10] = [
+        let cases: [(&[u8], &str); 12] = [
+            (b"-a-b", r"\x2da-b"),
+            (br"\x2da", r"\x5cx2da"),
             ("注文 \"7\"".as_bytes(), "注文 \"7\""),
             (br"App\Jobs\xml\n", r"App\Jobs\xml\n"),
             (br"by\x2duuid", r"by\x2duuid"),
@@ -135,7 +135,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_printed_name_is_safe_and_is_read_back(
-            bytes in prop::string::bytes_regex(r"(?s-u:\\|\\x|5c|ff|20|2d| |.){0,12}").unwrap(),
+            bytes in prop::string::bytes_regex(r"(?s-u:\\|\\x|5c|ff|20|2d|-| |.){0,12}").unwrap(),
         ) {
             let printed = Name::new(&bytes).to_string();
             prop_assert_eq!(&escape(&printed), &printed);

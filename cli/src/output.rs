@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 
 use clap::Args;
+use redquorum::text::is_unprintable;
 use serde_json::{Value, json};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -117,16 +118,10 @@ pub fn print(bytes: &[u8]) -> Result<(), Exit> {
     }
 }
 
-/// Whether this is a control character, or another character that breaks or reorders a line.
-pub fn is_unsafe(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-fn replace_unsafe(text: &str, by: fn(char) -> String) -> String {
+fn replace_unprintable(text: &str, by: fn(char) -> String) -> String {
     let mut safe = String::with_capacity(text.len());
     for character in text.chars() {
-        if is_unsafe(character) {
+        if is_unprintable(character) {
             safe.push_str(&by(character))
         } else {
             safe.push(character)
@@ -136,12 +131,14 @@ fn replace_unsafe(text: &str, by: fn(char) -> String) -> String {
 }
 
 pub fn escape(text: &str) -> String {
-    replace_unsafe(text, |character| character.escape_default().to_string())
+    replace_unprintable(text, |character| character.escape_default().to_string())
 }
 
 pub fn json_line(value: &Value) -> String {
-    replace_unsafe(&value.to_string(), |character| {
-        format!("\\u{:04x}", character as u32)
+    replace_unprintable(&value.to_string(), |character| {
+        let mut units = [0; 2];
+        let units = character.encode_utf16(&mut units).iter();
+        units.map(|unit| format!("\\u{unit:04x}")).collect()
     }) + "\n"
 }
 
@@ -156,5 +153,18 @@ impl Write for Log {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_has_no_unprintable_character_and_keeps_its_value() {
+        let value = json!("a\u{1b}\u{7f}\u{a0}\u{202e}\u{e0001}");
+        let line = json_line(&value);
+        assert!(!line.trim_end().contains(is_unprintable), "{line}");
+        assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), value);
     }
 }

@@ -58,6 +58,10 @@ impl fmt::Display for Shortage {
             Some(Errno::NFILE) => f.write_str(
                 "the host's limit on open files is reached: raise it, on Linux with `sysctl fs.file-max`",
             ),
+            // The system gives the same error if there is no room for a thread's stack.
+            Some(Errno::AGAIN) if getrlimit(Resource::As).current.is_some() => f.write_str(
+                "a limit on memory, or on processes and threads, is reached: raise it with `ulimit -v` or `ulimit -u`, or raise the container's pids limit",
+            ),
             Some(Errno::AGAIN) => f.write_str(
                 "the limit on processes and threads is reached: raise it with `ulimit -u`, or raise the container's pids limit",
             ),

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use nix::sys::signal::{SigSet, Signal, kill, raise};
 use nix::unistd::{Pid, getpid};
+use procfs_core::FromRead;
+use procfs_core::process::Status;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
@@ -122,29 +124,27 @@ pub fn reset_on_exec(signals: &[Signal]) -> io::Result<()> {
 /// Whether this process ignores the signal, as under `nohup`. Linux delivers a blocked signal to
 /// `sigwait` even then. False without `/proc`.
 pub fn is_ignored(signal: Signal) -> bool {
-    read_mask("self", "SigIgn:").contains(signal)
+    read_mask("self", |status| status.sigign).contains(signal)
 }
 
 /// The [`handled`] signals that another process ignores. Empty without `/proc`.
 pub fn ignored_by(process: Pid) -> SigSet {
-    read_mask(&process.to_string(), "SigIgn:")
+    read_mask(&process.to_string(), |status| status.sigign)
 }
 
 /// Whether a signal from [`make_pending`] is still pending in this thread. False without `/proc`.
 pub fn is_pending(signal: Signal) -> bool {
-    read_mask("thread-self", "SigPnd:").contains(signal)
+    read_mask("thread-self", |status| status.sigpnd).contains(signal)
 }
 
 /// The [`handled`] signals that another process has got and blocks. Empty without `/proc`.
 pub fn pending_in(process: Pid) -> SigSet {
-    read_mask(&process.to_string(), "ShdPnd:")
+    read_mask(&process.to_string(), |status| status.shdpnd)
 }
 
 /// Reads the [`handled`] signals in one of the masks of proc_pid_status(5).
-fn read_mask(process: &str, field: &str) -> SigSet {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix(field));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    let is_set = |signal: &Signal| mask.is_some_and(|mask| mask & (1 << (*signal as u32 - 1)) != 0);
+fn read_mask(process: &str, field: fn(Status) -> u64) -> SigSet {
+    let mask = Status::from_file(format!("/proc/{process}/status")).map_or(0, field);
+    let is_set = |signal: &Signal| mask & (1 << (*signal as u32 - 1)) != 0;
     handled().iter().filter(is_set).collect()
 }

@@ -14,10 +14,10 @@ use crate::core::Vote;
 use crate::error::report::{MasterReport, QuarantineNote, RoundReport};
 use crate::error::{LockError, describe_no_quorum};
 use crate::master::{Fault, MasterState};
-use crate::runtime::rounded::Rounded;
 use crate::settings::risk::Risk;
 use crate::settings::timing::{CONNECT_POLL, FOR_EVER, LONG_TIMEOUT};
 use crate::settings::{Settings, Wait};
+use crate::text::Rounded;
 
 const PAUSE_KEYS_FORBIDDEN: &str = "its ACL forbids the keys that `max_pause` needs, so a restart would stop new locks \
     for their whole TTL: add the rule ~{*}:since, with your key prefix after the ~";
@@ -67,7 +67,8 @@ impl Builder {
     ///
     /// ```no_run
     /// # async fn doc() -> Result<(), redquorum::ConnectError> {
-    /// let redlock = redquorum::Redlock::builder().masters(["redis://127.0.0.1"]).connect().await?;
+    /// let builder = redquorum::Redlock::builder().key_prefix("lock:");
+    /// let redlock = builder.masters(["redis://127.0.0.1"]).connect().await?;
     /// # Ok(())
     /// # }
     /// ```

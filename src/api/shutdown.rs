@@ -15,8 +15,8 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
 use crate::Redlock;
-use crate::runtime::rounded::Rounded;
 use crate::settings::timing::drain_reserve;
+use crate::text::Rounded;
 
 /// [`Redlock::shutdown`] or [`Redlock::drain`] reached its time limit, or a drain found that
 /// sections were dropped.

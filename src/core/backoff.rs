@@ -8,7 +8,7 @@ use thiserror::Error;
 /// Randomness is what ends split votes: clients that retry in lockstep split
 /// the vote again. See <https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/>.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Backoff {
+pub(crate) struct Backoff {
     base: Duration,
     cap: Duration,
 }
@@ -20,7 +20,7 @@ impl Backoff {
     /// # Errors
     ///
     /// [`InvalidBackoff`] if the base is zero, or the cap is less than the base.
-    pub fn new(base: Duration, cap: Duration) -> Result<Self, InvalidBackoff> {
+    pub(crate) fn new(base: Duration, cap: Duration) -> Result<Self, InvalidBackoff> {
         if base.is_zero() || cap < base {
             return Err(InvalidBackoff { base, cap });
         }
@@ -28,7 +28,7 @@ impl Backoff {
     }
 
     /// The upper bound of the delay. `failures` counts the failed rounds before the last one.
-    pub fn bound(self, failures: u32) -> Duration {
+    pub(crate) fn bound(self, failures: u32) -> Duration {
         (0..failures)
             .try_fold(self.base, |bound, _| {
                 bound.checked_mul(2).filter(|bound| *bound < self.cap)
@@ -37,7 +37,7 @@ impl Backoff {
     }
 
     /// The delay: the fraction `random / 2^64` of the [bound](Self::bound).
-    pub fn delay(self, failures: u32, random: u64) -> Duration {
+    pub(crate) fn delay(self, failures: u32, random: u64) -> Duration {
         let bound = self.bound(failures);
         let seconds = u128::from(bound.as_secs()) * u128::from(random);
         let nanos = u128::from(bound.subsec_nanos()) * u128::from(random);

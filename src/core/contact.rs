@@ -8,15 +8,15 @@
 
 /// How many of its known peers and replicas a sentinel is in contact with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Contact {
+pub(crate) struct Contact {
     /// How many sentinels this sentinel knows, including itself. A sentinel remembers removed
     /// sentinels until `SENTINEL RESET`.
-    pub sentinels: usize,
+    pub(crate) sentinels: usize,
     /// How many sentinels this sentinel is in contact with, including itself.
-    pub heard: usize,
+    pub(crate) heard: usize,
     /// Whether the sentinel is in contact with every known replica, and none of them has become a
     /// primary.
-    pub hears_all_replicas: bool,
+    pub(crate) hears_all_replicas: bool,
 }
 
 impl Contact {
@@ -25,20 +25,20 @@ impl Contact {
     ///
     /// Three sentinels in contact count as a majority, because the other sentinels that they
     /// remember may be gone for good. In a group of six or more, this assumption can be wrong.
-    pub const fn is_informed(self) -> bool {
+    pub(crate) const fn is_informed(self) -> bool {
         self.has_majority() || self.heard >= 3 || self.hears_all_replicas
     }
 
     /// Whether the sentinel has met its group, given its `quorum` for a failover. A sentinel that
     /// knows fewer sentinels than that may monitor a primary of its own, and would never hear of the
     /// group's. As in [`is_informed`](Self::is_informed), three sentinels are always enough.
-    pub const fn has_met_group(self, quorum: usize) -> bool {
+    pub(crate) const fn has_met_group(self, quorum: usize) -> bool {
         self.sentinels >= quorum || self.sentinels >= 3
     }
 
     /// Whether the sentinels that this sentinel is in contact with can elect a leader for a
     /// failover.
-    pub const fn has_majority(self) -> bool {
+    pub(crate) const fn has_majority(self) -> bool {
         2 * self.heard > self.sentinels
     }
 }

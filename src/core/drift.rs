@@ -11,7 +11,7 @@ const BILLION: u128 = 1_000_000_000;
 ///
 /// The default follows the Redlock specification: 1 % and 2 ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Drift {
+pub(crate) struct Drift {
     /// The share of the TTL, in parts per billion.
     billionths: u32,
     floor: Duration,
@@ -24,7 +24,7 @@ impl Drift {
     /// # Errors
     ///
     /// [`InvalidDrift`] unless `0 <= factor < 1`.
-    pub fn new(factor: f64, floor: Duration) -> Result<Self, InvalidDrift> {
+    pub(crate) fn new(factor: f64, floor: Duration) -> Result<Self, InvalidDrift> {
         if !(0.0..1.0).contains(&factor) {
             return Err(InvalidDrift { factor });
         }
@@ -35,14 +35,13 @@ impl Drift {
     }
 
     /// The share of the TTL.
-    #[cfg(feature = "redis")]
     pub(crate) fn factor(self) -> f64 {
         f64::from(self.billionths) / BILLION as f64
     }
 
     /// The time that is subtracted from the validity of a lock with this TTL. The time is rounded
     /// up to a nanosecond, so it is never too short.
-    pub fn of(self, ttl: Ttl) -> Duration {
+    pub(crate) fn of(self, ttl: Ttl) -> Duration {
         let nanos = ttl.as_duration().as_nanos() * u128::from(self.billionths);
         duration_from_nanos(nanos.div_ceil(BILLION)).saturating_add(self.floor)
     }
@@ -81,7 +80,6 @@ pub struct InvalidDrift {
 }
 
 #[cfg(test)]
-#[cfg(feature = "redis")]
 mod tests {
     use super::*;
 

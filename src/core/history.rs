@@ -14,33 +14,33 @@ use super::{Age, Identity, LimitedPause, Moment, Quarantine, Takeover, Ttl};
 /// server. This time is called the *overlap*. The default, zero, is for a master that can't fail
 /// over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Overlaps {
+pub(crate) struct Overlaps {
     /// The overlap if the new server was not a replica, but has restarted or was given a slot.
-    pub restart: Duration,
+    pub(crate) restart: Duration,
     /// The overlap if the new server was promoted, and the previous server redirected the client to
     /// the new server. Keys outlive their lease by this time (S22).
-    pub planned: Duration,
+    pub(crate) planned: Duration,
     /// The overlap after any other promotion.
-    pub forced: Duration,
+    pub(crate) forced: Duration,
 }
 
 /// What a new connection found out about a primary.
 #[derive(Clone, Debug)]
-pub struct Sighting<'a> {
+pub(crate) struct Sighting<'a> {
     /// Recognises the server across connections.
-    pub identity: Identity,
+    pub(crate) identity: Identity,
     /// The age that the server reports.
-    pub age: Age,
+    pub(crate) age: Age,
     /// Whether the server was promoted from a replica.
-    pub is_promoted: bool,
+    pub(crate) is_promoted: bool,
     /// The server's host and port.
-    pub address: &'a str,
+    pub(crate) address: &'a str,
 }
 
 /// The period in which one server acts as a master, from its start or promotion until the server is
 /// replaced. A `Term` is unrelated to the [`Terms`](super::Terms) of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Term {
+pub(crate) struct Term {
     age: Age,
     /// For how long after the start of this term the previous server may still grant locks.
     overlap: Duration,
@@ -56,7 +56,7 @@ pub struct Term {
 
 impl Term {
     /// The term of a server that was found with this age at `now`.
-    pub fn new(age: Age, overlap: Duration, now: Moment) -> Self {
+    pub(crate) fn new(age: Age, overlap: Duration, now: Moment) -> Self {
         Self {
             age,
             overlap,
@@ -69,7 +69,7 @@ impl Term {
 
     /// A lower bound of the age of the server's data. After a switchover, the age includes the
     /// previous primary's term.
-    pub fn age(self) -> Age {
+    pub(crate) fn age(self) -> Age {
         let (server, data) = (self.server_age(), self.data_age);
         let is_younger = |data: &Age| {
             let both_known = data.known.max(server.known);
@@ -92,19 +92,19 @@ impl Term {
     }
 
     /// The configured quarantine, plus this term's overlap.
-    pub const fn quarantine(self, configured: Quarantine) -> Quarantine {
+    pub(crate) const fn quarantine(self, configured: Quarantine) -> Quarantine {
         configured.with_overlap(self.overlap())
     }
 
     /// Sets the progress of the server's limited pause. With `max_pause`, the server votes early
     /// only when that pause is over, and the term is at least as old as the limit.
     #[must_use]
-    pub const fn with_pause(self, pause: LimitedPause) -> Self {
+    pub(crate) const fn with_pause(self, pause: LimitedPause) -> Self {
         Self { pause, ..self }
     }
 
     /// For how long the server still has no vote on a lock with this TTL.
-    pub fn votes_in(self, configured: Quarantine, ttl: Ttl, now: Moment) -> Duration {
+    pub(crate) fn votes_in(self, configured: Quarantine, ttl: Ttl, now: Moment) -> Duration {
         let full = self
             .quarantine(configured.in_full())
             .remaining(ttl, self.server_age(), now)
@@ -124,7 +124,7 @@ impl Term {
 
     /// When this term began. `None` without a quarantine, because nothing may be reclaimed then
     /// (S20).
-    pub fn takeover(self, configured: Quarantine) -> Option<Takeover> {
+    pub(crate) fn takeover(self, configured: Quarantine) -> Option<Takeover> {
         let takeover = match self.inherited_age {
             Some(proved) => self.takeover.with_overlap_ended(proved.known),
             None => self.takeover,
@@ -133,17 +133,17 @@ impl Term {
     }
 
     /// Whether a previous server may still grant locks.
-    pub fn is_in_overlap(self, now: Moment) -> bool {
+    pub(crate) fn is_in_overlap(self, now: Moment) -> bool {
         !self.overlap_left(now).is_zero()
     }
 
     /// Whether this term continues the term of the previous primary, after a switchover (S27).
-    pub const fn is_continued(self) -> bool {
+    pub(crate) const fn is_continued(self) -> bool {
         self.inherited_age.is_some()
     }
 
     /// Whether both values describe the same term, even if one value has more recent information.
-    pub fn is_same(self, other: Self) -> bool {
+    pub(crate) fn is_same(self, other: Self) -> bool {
         (self.age, self.data_age) == (other.age, other.data_age)
     }
 
@@ -177,7 +177,7 @@ impl Term {
     /// server differs, the takeover counts from `now`. Another connection may have found the new
     /// server seconds ago, while this connection still got grants from the old server.
     #[must_use]
-    pub fn followed_by(self, next: Self, now: Moment) -> Self {
+    pub(crate) fn followed_by(self, next: Self, now: Moment) -> Self {
         let mut takeover = self.takeover.followed_by(next.takeover);
         if !self.is_same(next) {
             takeover = takeover.followed_by(Takeover::new(Age::since(now), Duration::ZERO, now));
@@ -188,7 +188,7 @@ impl Term {
 
 /// What one client has seen of one master, over all connections to the master.
 #[derive(Clone, Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     pub(super) latest_server: Option<(Identity, Term)>,
     /// The latest primary and the one before it, for the proof of a switchover.
     pub(super) primary: Option<SeenPrimary>,
@@ -204,7 +204,7 @@ impl History {
     ///
     /// The reported age is trusted only for the first server seen. A server that replaces another
     /// starts at age zero.
-    pub fn enter(&mut self, server: Sighting<'_>, overlaps: Overlaps, now: Moment) -> Term {
+    pub(crate) fn enter(&mut self, server: Sighting<'_>, overlaps: Overlaps, now: Moment) -> Term {
         let is_redirected = self.redirected_to.take().is_some_and(|to| {
             // A redirect may lack the host.
             let port = server
@@ -243,7 +243,7 @@ impl History {
     ///
     /// If this client has seen another birth there, the server has lost its data. It then counts
     /// as restarted at `now`, so it has a quarantine, in which holders reclaim their locks (S20).
-    pub fn record_ledger(
+    pub(crate) fn record_ledger(
         &mut self,
         mut server_term: Term,
         birth: Option<Arc<str>>,
@@ -267,21 +267,20 @@ impl History {
     }
 
     /// Whether this client has seen a ledger on the server instance with this id.
-    pub fn has_seen_ledger(&self, process: Option<&str>) -> bool {
+    pub(crate) fn has_seen_ledger(&self, process: Option<&str>) -> bool {
         let latest = self.latest_server.as_ref();
         self.birth.is_some() && latest.is_some_and(|(known, _)| known.process.as_deref() == process)
     }
 
     /// Whether no server was found yet.
-    #[doc(hidden)]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.latest_server.is_none()
     }
 
     /// Records that a connection found a replica, so the next primary begins a new term. The
     /// exception is a replica that is known to be another server instance than the latest primary:
     /// an address may lead to both for a while.
-    pub fn record_replica(&mut self, process: Option<&str>, now: Moment) {
+    pub(crate) fn record_replica(&mut self, process: Option<&str>, now: Moment) {
         let unknown = (
             Identity::default(),
             Term::new(Age::since(now), Duration::ZERO, now),
@@ -294,7 +293,7 @@ impl History {
 
     /// Records that the server of this term has redirected to its successor, and so grants no more
     /// locks.
-    pub fn record_redirect(&mut self, by: Term, to: &str) {
+    pub(crate) fn record_redirect(&mut self, by: Term, to: &str) {
         if self
             .latest_server
             .as_ref()

@@ -13,15 +13,7 @@
 ///
 /// The order of the servers does not matter. If a server is removed, only that server's keys move,
 /// and they are spread over the other servers (rendezvous hashing).
-///
-/// ```
-/// use redquorum::core::lead;
-///
-/// let mine = lead([(0, 701), (1, 702), (2, 703)], b"orders:42").unwrap();
-/// let yours = lead([(0, 703), (1, 702), (2, 701)], b"orders:42").unwrap();
-/// assert_eq!([701, 702, 703][mine], [703, 702, 701][yours]);
-/// ```
-pub fn lead(servers: impl IntoIterator<Item = (usize, u64)>, key: &[u8]) -> Option<usize> {
+pub(crate) fn lead(servers: impl IntoIterator<Item = (usize, u64)>, key: &[u8]) -> Option<usize> {
     let key = fnv1a(key);
     let weighed = servers
         .into_iter()

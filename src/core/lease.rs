@@ -6,7 +6,7 @@ use super::{Drift, Moment, Ttl};
 
 /// A round's TTL, drift and minimum validity, which determine the lease that the round can win.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub(crate) struct Terms {
     ttl: Ttl,
     drift: Duration,
     min_validity: Duration,
@@ -19,7 +19,11 @@ impl Terms {
     ///
     /// [`InvalidTerms`] if even a round that took no time would leave a validity of `min_validity`
     /// or less: such a lock could never be acquired.
-    pub fn new(ttl: Ttl, drift: Drift, min_validity: Duration) -> Result<Self, InvalidTerms> {
+    pub(crate) fn new(
+        ttl: Ttl,
+        drift: Drift,
+        min_validity: Duration,
+    ) -> Result<Self, InvalidTerms> {
         let drift = drift.of(ttl);
         let terms = Self {
             ttl,
@@ -37,13 +41,13 @@ impl Terms {
     }
 
     /// The time to live that is sent to every master.
-    pub const fn ttl(self) -> Ttl {
+    pub(crate) const fn ttl(self) -> Ttl {
         self.ttl
     }
 
     /// The time that a round has to win: the TTL minus the drift and the minimum validity. A round
     /// that takes this long or longer fails.
-    pub fn window(self) -> Duration {
+    pub(crate) fn window(self) -> Duration {
         self.ttl
             .as_duration()
             .saturating_sub(self.drift)
@@ -52,49 +56,49 @@ impl Terms {
 
     /// The lease that a round wins if a quorum agrees. The lease ends at `started` plus the TTL,
     /// minus the drift. Read `started` before sending the round's first command.
-    pub fn lease(self, started: Moment) -> Lease {
+    pub(crate) fn lease(self, started: Moment) -> Lease {
         let length = self.ttl.as_duration().saturating_sub(self.drift);
         Lease::until(started.after(length))
     }
 
     /// Like [`lease`](Self::lease), but `None` unless more than the minimum validity is left at
     /// `now`.
-    pub fn lease_if_valid(self, started: Moment, now: Moment) -> Option<Lease> {
+    pub(crate) fn lease_if_valid(self, started: Moment, now: Moment) -> Option<Lease> {
         let lease = self.lease(started);
         (lease.validity(now) > self.min_validity).then_some(lease)
     }
 
     /// Whether a key that gets this TTL at `now` or later outlives both the lease `old` and its
     /// extension to `ttl`. Only then may a master overwrite the key's TTL without comparing (S10).
-    pub fn covers(self, ttl: Ttl, old: Lease, now: Moment) -> bool {
+    pub(crate) fn covers(self, ttl: Ttl, old: Lease, now: Moment) -> bool {
         ttl <= self.ttl && old.deadline() <= self.lease(now).deadline()
     }
 }
 
 /// How long a lock may be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Lease {
+pub(crate) struct Lease {
     deadline: Moment,
 }
 
 impl Lease {
     /// A lease that ends at this moment.
-    pub const fn until(deadline: Moment) -> Self {
+    pub(crate) const fn until(deadline: Moment) -> Self {
         Self { deadline }
     }
 
     /// The moment at which the lease ends. At that moment the lease is no longer valid.
-    pub const fn deadline(self) -> Moment {
+    pub(crate) const fn deadline(self) -> Moment {
         self.deadline
     }
 
     /// How much of the lease is left; zero when the lease has ended.
-    pub const fn validity(self, now: Moment) -> Duration {
+    pub(crate) const fn validity(self, now: Moment) -> Duration {
         self.deadline.since(now)
     }
 
     /// Whether the lease has not ended yet.
-    pub const fn is_valid(self, now: Moment) -> bool {
+    pub(crate) const fn is_valid(self, now: Moment) -> bool {
         !self.validity(now).is_zero()
     }
 }

@@ -16,7 +16,7 @@ const MIN_REPORTED_REMAINING: Duration = Duration::from_millis(10);
 
 /// The progress of one server through a quarantine that `max_pause` has shortened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LimitedPause {
+pub(crate) enum LimitedPause {
     /// The server is not known to accept writes.
     NotBegun,
     /// The client is not permitted to write the keys that track the pause on the server, so the
@@ -30,7 +30,7 @@ pub enum LimitedPause {
 
 impl LimitedPause {
     /// A lower bound of the time until the client may store on the server that the pause is over.
-    pub fn ends_in(self, limit: Duration, now: Moment) -> Duration {
+    pub(crate) fn ends_in(self, limit: Duration, now: Moment) -> Duration {
         match self {
             Self::NotBegun => limit,
             Self::Forbidden => Duration::MAX,

@@ -2,21 +2,21 @@ use std::iter;
 
 /// A set of masters, by their number in the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct MasterSet(u64);
+pub(crate) struct MasterSet(u64);
 
 impl MasterSet {
     /// The largest number of masters that a set can hold.
-    pub const CAPACITY: usize = u64::BITS as usize;
+    pub(crate) const CAPACITY: usize = u64::BITS as usize;
 
     /// The set without masters.
-    pub const EMPTY: MasterSet = MasterSet(0);
+    pub(crate) const EMPTY: MasterSet = MasterSet(0);
 
     /// The masters numbered `0..count`.
     ///
     /// # Panics
     ///
     /// If `count` exceeds [`MasterSet::CAPACITY`].
-    pub const fn first(count: usize) -> Self {
+    pub(crate) const fn first(count: usize) -> Self {
         assert!(count <= Self::CAPACITY, "there are not so many masters");
         match count {
             0 => MasterSet(0),
@@ -29,7 +29,7 @@ impl MasterSet {
     /// # Panics
     ///
     /// If the number is not below [`MasterSet::CAPACITY`].
-    pub fn only(master: usize) -> Self {
+    pub(crate) fn only(master: usize) -> Self {
         let mut set = Self::EMPTY;
         set.insert(master);
         set
@@ -46,7 +46,7 @@ impl MasterSet {
     /// # Panics
     ///
     /// If the number is not below [`MasterSet::CAPACITY`].
-    pub fn insert(&mut self, master: usize) -> bool {
+    pub(crate) fn insert(&mut self, master: usize) -> bool {
         assert!(master < Self::CAPACITY, "there is no master {master}");
         let before = self.0;
         self.0 |= 1 << master;
@@ -54,27 +54,27 @@ impl MasterSet {
     }
 
     /// Whether a master is in the set.
-    pub const fn contains(self, master: usize) -> bool {
+    pub(crate) const fn contains(self, master: usize) -> bool {
         master < Self::CAPACITY && self.0 & (1 << master) != 0
     }
 
     /// The masters that are in either set.
-    pub const fn union(self, other: MasterSet) -> MasterSet {
+    pub(crate) const fn union(self, other: MasterSet) -> MasterSet {
         MasterSet(self.0 | other.0)
     }
 
     /// The masters that are in both sets.
-    pub const fn intersection(self, other: MasterSet) -> MasterSet {
+    pub(crate) const fn intersection(self, other: MasterSet) -> MasterSet {
         MasterSet(self.0 & other.0)
     }
 
     /// The masters of this set that are not in the other.
-    pub const fn without(self, other: MasterSet) -> MasterSet {
+    pub(crate) const fn without(self, other: MasterSet) -> MasterSet {
         MasterSet(self.0 & !other.0)
     }
 
     /// The numbers of the masters in the set.
-    pub fn iter(mut self) -> impl Iterator<Item = usize> {
+    pub(crate) fn iter(mut self) -> impl Iterator<Item = usize> {
         iter::from_fn(move || {
             let first = self.0.trailing_zeros() as usize;
             // Clears the lowest bit.
@@ -84,12 +84,12 @@ impl MasterSet {
     }
 
     /// How many masters are in the set.
-    pub const fn len(self) -> usize {
+    pub(crate) const fn len(self) -> usize {
         self.0.count_ones() as usize
     }
 
     /// Whether the set has no masters.
-    pub const fn is_empty(self) -> bool {
+    pub(crate) const fn is_empty(self) -> bool {
         self.0 == 0
     }
 }

@@ -4,7 +4,7 @@ use super::MasterSet;
 
 /// The number of masters, and how many of them must agree: always more than half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Quorum {
+pub(crate) struct Quorum {
     masters: usize,
     needed: usize,
 }
@@ -16,7 +16,7 @@ impl Quorum {
     ///
     /// [`InvalidQuorum`] if there are no masters, or more than
     /// [`MasterSet::CAPACITY`].
-    pub fn majority(masters: usize) -> Result<Self, InvalidQuorum> {
+    pub(crate) fn majority(masters: usize) -> Result<Self, InvalidQuorum> {
         Self::new(masters, smallest_majority(masters))
     }
 
@@ -26,7 +26,7 @@ impl Quorum {
     ///
     /// [`InvalidQuorum`] unless `masters / 2 < needed <= masters`, or if there
     /// are no masters, or more than [`MasterSet::CAPACITY`].
-    pub fn new(masters: usize, needed: usize) -> Result<Self, InvalidQuorum> {
+    pub(crate) fn new(masters: usize, needed: usize) -> Result<Self, InvalidQuorum> {
         if masters == 0 {
             return Err(InvalidQuorum::NoMasters);
         }
@@ -45,22 +45,22 @@ impl Quorum {
     }
 
     /// The number of masters.
-    pub const fn masters(self) -> usize {
+    pub(crate) const fn masters(self) -> usize {
         self.masters
     }
 
     /// How many masters must agree.
-    pub const fn needed(self) -> usize {
+    pub(crate) const fn needed(self) -> usize {
         self.needed
     }
 
     /// Whether this many votes are a quorum.
-    pub const fn is_met_by(self, votes: usize) -> bool {
+    pub(crate) const fn is_met_by(self, votes: usize) -> bool {
         votes >= self.needed
     }
 
     /// Whether a quorum is out of reach when this many masters don't agree.
-    pub const fn is_blocked_by(self, votes: usize) -> bool {
+    pub(crate) const fn is_blocked_by(self, votes: usize) -> bool {
         votes > self.masters - self.needed
     }
 }

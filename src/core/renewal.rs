@@ -13,7 +13,7 @@ const MIN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// The schedule depends only on the remaining validity, and so accounts for renewals, manual
 /// extensions and time spent suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Renewal {
+pub(crate) struct Renewal {
     /// What is left of a lease when it is due to be extended.
     due: Duration,
     period: Duration,
@@ -22,7 +22,7 @@ pub struct Renewal {
 impl Renewal {
     /// The schedule for leases on these terms: an extension after a third of the TTL, at most nine
     /// times a second, but at the latest after four sevenths of the lease.
-    pub fn new(terms: Terms) -> Self {
+    pub(crate) fn new(terms: Terms) -> Self {
         let start = Moment::default();
         let length = terms.lease(start).validity(start);
         let third = terms.ttl().as_duration() / 3;
@@ -34,12 +34,12 @@ impl Renewal {
     }
 
     /// The time from the start of a successful round to the next extension.
-    pub const fn period(self) -> Duration {
+    pub(crate) const fn period(self) -> Duration {
         self.period
     }
 
     /// How long to wait after a successful extension, when this much validity is left.
-    pub const fn pause(self, left: Duration) -> Duration {
+    pub(crate) const fn pause(self, left: Duration) -> Duration {
         left.saturating_sub(self.due)
     }
 
@@ -49,7 +49,7 @@ impl Renewal {
     ///
     /// The delays get shorter as the deadline comes nearer, so the lock survives a stall that ends
     /// before the deadline. The minimum delay keeps repeated failures from becoming a tight loop.
-    pub fn retry(left: Duration, random: u64) -> Option<Duration> {
+    pub(crate) fn retry(left: Duration, random: u64) -> Option<Duration> {
         let eighth = left / 8;
         let jitter = match Backoff::new(eighth, eighth) {
             Ok(share) => share.delay(0, random),

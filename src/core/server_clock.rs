@@ -72,7 +72,6 @@ impl ServerClock {
     }
 
     /// The middle of the times that the clock can show now. `None` until a reading of known age.
-    #[cfg(feature = "redis")]
     pub(crate) fn estimate(&self, now: Moment) -> Option<Duration> {
         let bounds = self.bounds?.advanced_to(now);
         Some(bounds.earliest.checked_add(bounds.latest)? / 2)

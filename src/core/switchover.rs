@@ -33,18 +33,18 @@ const SUCCESSOR_WITHIN: Duration = Duration::from_secs(10);
 /// A server's replication state, from one reply to `INFO`. `None` stands for a missing field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Replication {
+pub(crate) struct Replication {
     /// The id of the server process, `run_id`.
-    pub process: Option<Arc<str>>,
+    pub(crate) process: Option<Arc<str>>,
     /// The server is a replica, and has `slave_read_only`.
-    pub is_read_only: bool,
+    pub(crate) is_read_only: bool,
     /// The current replication id, `master_replid`.
-    pub id: Option<Arc<str>>,
+    pub(crate) id: Option<Arc<str>>,
     /// `master_replid2` and `second_repl_offset`: the server's previous replication id, and the
     /// offset at which that id ended.
-    pub previous: Option<(Arc<str>, u64)>,
+    pub(crate) previous: Option<(Arc<str>, u64)>,
     /// The server's clock, `server_time_usec`, as the time since 1970.
-    pub time: Option<Duration>,
+    pub(crate) time: Option<Duration>,
 }
 
 impl Replication {
@@ -61,7 +61,7 @@ impl Replication {
 /// The state of the proof that a failover lost no write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Switchover {
+pub(crate) enum Switchover {
     /// This client can't prove that nothing was lost.
     Unknown,
     /// A proof may succeed once the old primary has resynced, and the clocks are compared.
@@ -122,7 +122,7 @@ impl SeenPrimary {
 
 impl History {
     /// Remembers the primary for which [`enter`](Self::enter) has just returned `server_term`.
-    pub fn record_primary(&mut self, server: Replication, server_term: Term) {
+    pub(crate) fn record_primary(&mut self, server: Replication, server_term: Term) {
         match &mut self.primary {
             Some(latest) if latest.server.is_same_primary(&server) => {
                 latest.server_term = server_term
@@ -141,7 +141,7 @@ impl History {
     }
 
     /// Records that the server of this term was still the master at `at`.
-    pub fn record_confirmation(&mut self, server_term: Term, at: Moment) {
+    pub(crate) fn record_confirmation(&mut self, server_term: Term, at: Moment) {
         for primary in self.primary.iter_mut().chain(&mut self.previous) {
             if primary.server_term.is_same(server_term) {
                 primary.confirmed_at = primary.confirmed_at.max(Some(at));
@@ -151,7 +151,7 @@ impl History {
 
     /// Records the reply of a server that may be a former primary. The reply counts only if it
     /// shows a partial resync from a successor.
-    pub fn record_step_down(&mut self, server: &Replication, answered: Moment) {
+    pub(crate) fn record_step_down(&mut self, server: &Replication, answered: Moment) {
         for primary in self.primary.iter_mut().chain(&mut self.previous) {
             let has_stepped_down = server.process.is_some()
                 && server.process == primary.server.process
@@ -183,7 +183,7 @@ impl History {
 
     /// Records that the clock of a primary, or of one that has stepped down, showed `time` between
     /// `asked` and `answered`. If `asked` is `None`, the reading may be arbitrarily old.
-    pub fn record_time(
+    pub(crate) fn record_time(
         &mut self,
         server: &Replication,
         time: Option<Duration>,
@@ -205,7 +205,7 @@ impl History {
     /// Takes the reply of the latest primary to a command sent at `asked`, to compare the primary's
     /// clock with the previous primary's clock. Each comparison gives an upper bound of the
     /// difference, so the lowest bound counts while [neither clock jumps](Self::record_time).
-    pub fn record_clock(&mut self, server: &Replication, asked: Moment) {
+    pub(crate) fn record_clock(&mut self, server: &Replication, asked: Moment) {
         let step_down = self
             .previous
             .as_mut()
@@ -226,7 +226,7 @@ impl History {
 
     /// Whether this server is the latest primary, and provably has every write of the previous
     /// primary.
-    pub fn switchover(&self, server: &Replication, drift: Drift, now: Moment) -> Switchover {
+    pub(crate) fn switchover(&self, server: &Replication, drift: Drift, now: Moment) -> Switchover {
         let Some(old) = self
             .predecessor(server)
             .filter(|_| !self.has_clock_jumped())
@@ -263,7 +263,7 @@ impl History {
     /// A client that knew an earlier primary accepts the proof only for that primary's successor,
     /// and caps `age` at what it knew of that primary. A client that has seen either server's clock
     /// jump accepts no proof.
-    pub fn continue_term(
+    pub(crate) fn continue_term(
         &mut self,
         server: &Replication,
         age: Duration,
@@ -302,8 +302,7 @@ impl History {
     /// [`enter`](Self::enter) the old server again would count as two more failovers, and the extra
     /// TTL of holders' keys would no longer count (S22). So the connection to the old server is
     /// dropped, which is as safe as a failure to connect.
-    #[doc(hidden)]
-    pub fn is_superseded(&self, server: &Replication, now: Moment) -> bool {
+    pub(crate) fn is_superseded(&self, server: &Replication, now: Moment) -> bool {
         let latest = self.primary.as_ref();
         latest.is_some_and(|latest| {
             latest.server.descends_from(server) && latest.server_term.is_in_overlap(now)
@@ -311,13 +310,12 @@ impl History {
     }
 
     /// Whether this client has met another primary before the latest.
-    pub fn has_previous_primary(&self) -> bool {
+    pub(crate) fn has_previous_primary(&self) -> bool {
         self.previous.is_some()
     }
 
     /// Whether the clock of the latest primary, or of its predecessor, was seen to jump.
-    #[doc(hidden)]
-    pub fn has_clock_jumped(&self) -> bool {
+    pub(crate) fn has_clock_jumped(&self) -> bool {
         let old = self
             .previous
             .as_ref()

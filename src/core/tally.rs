@@ -15,7 +15,7 @@ pub enum Vote {
 
 /// The votes of one round. A master's first vote counts; later votes are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tally {
+pub(crate) struct Tally {
     quorum: Quorum,
     yes: MasterSet,
     no: MasterSet,
@@ -24,7 +24,7 @@ pub struct Tally {
 
 impl Tally {
     /// A tally without votes.
-    pub const fn new(quorum: Quorum) -> Self {
+    pub(crate) const fn new(quorum: Quorum) -> Self {
         Self {
             quorum,
             yes: MasterSet::EMPTY,
@@ -38,7 +38,7 @@ impl Tally {
     /// # Panics
     ///
     /// If there is no such master.
-    pub fn count(&mut self, master: usize, vote: Vote) -> bool {
+    pub(crate) fn count(&mut self, master: usize, vote: Vote) -> bool {
         assert!(
             master < self.quorum.masters(),
             "there is no master {master}"
@@ -54,47 +54,47 @@ impl Tally {
     }
 
     /// Counts every master that has not voted as absent. Call this when the round times out.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         for master in 0..self.quorum.masters() {
             self.count(master, Vote::Absent);
         }
     }
 
     /// Whether this master's vote was counted.
-    pub const fn has_voted(&self, master: usize) -> bool {
+    pub(crate) const fn has_voted(&self, master: usize) -> bool {
         self.yes.contains(master) || self.no.contains(master) || self.absent.contains(master)
     }
 
     /// The quorum that decides.
-    pub const fn quorum(&self) -> Quorum {
+    pub(crate) const fn quorum(&self) -> Quorum {
         self.quorum
     }
 
     /// The masters that said yes.
-    pub const fn yes(&self) -> MasterSet {
+    pub(crate) const fn yes(&self) -> MasterSet {
         self.yes
     }
 
     /// The masters that said no.
-    pub const fn no(&self) -> MasterSet {
+    pub(crate) const fn no(&self) -> MasterSet {
         self.no
     }
 
     /// The masters that have no vote.
-    pub const fn absent(&self) -> MasterSet {
+    pub(crate) const fn absent(&self) -> MasterSet {
         self.absent
     }
 
     /// The fewest further votes that could decide the round, timeouts aside. A verdict needs at
     /// least enough votes to block a quorum.
-    pub const fn missing(&self) -> usize {
+    pub(crate) const fn missing(&self) -> usize {
         let least = self.quorum.masters() - self.quorum.needed() + 1;
         let voted = self.quorum.masters() - self.open();
         if voted < least { least - voted } else { 1 }
     }
 
     /// How many masters may still vote.
-    pub const fn open(&self) -> usize {
+    pub(crate) const fn open(&self) -> usize {
         self.quorum.masters() - self.yes.len() - self.no.len() - self.absent.len()
     }
 }

@@ -13,21 +13,21 @@ use super::Quorum;
 /// What a client that resumes a ticket knows of the ticket's copies on the masters. A *ticket* is
 /// the value that stands for a lock while the lock is handed to another process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TicketCopies {
+pub(crate) struct TicketCopies {
     /// To how many masters the ticket was sent.
-    pub written: usize,
+    pub(crate) written: usize,
     /// How many masters have the ticket now.
-    pub found: usize,
+    pub(crate) found: usize,
     /// How many masters have the ticket, and have neither restarted nor failed over since they got
     /// the ticket.
-    pub intact: usize,
+    pub(crate) intact: usize,
 }
 
 impl TicketCopies {
     /// Whether the ticket counts as unused. An earlier resume would have removed the ticket from a
     /// quorum. So the ticket is unused if the copies that are not intact are too few for a quorum.
     /// The ticket is also accepted if every copy still exists.
-    pub const fn allow_resume(self, quorum: Quorum) -> bool {
+    pub(crate) const fn allow_resume(self, quorum: Quorum) -> bool {
         !quorum.is_met_by(self.written.saturating_sub(self.intact)) || self.found >= self.written
     }
 }

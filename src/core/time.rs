@@ -11,14 +11,14 @@ use thiserror::Error;
 // Packed into 12 bytes, where a `Duration` takes 16, because a held lock stores five moments for
 // each master.
 #[repr(Rust, packed(4))]
-pub struct Moment {
+pub(crate) struct Moment {
     seconds: u64,
     nanos: u32,
 }
 
 impl Moment {
     /// The moment at this distance from the origin.
-    pub const fn from_origin(distance: Duration) -> Self {
+    pub(crate) const fn from_origin(distance: Duration) -> Self {
         Self {
             seconds: distance.as_secs(),
             nanos: distance.subsec_nanos(),
@@ -26,12 +26,12 @@ impl Moment {
     }
 
     /// The time from `earlier` to this moment, or zero if `earlier` is later.
-    pub const fn since(self, earlier: Moment) -> Duration {
+    pub(crate) const fn since(self, earlier: Moment) -> Duration {
         self.distance().saturating_sub(earlier.distance())
     }
 
     /// The moment `delay` after this one.
-    pub const fn after(self, delay: Duration) -> Moment {
+    pub(crate) const fn after(self, delay: Duration) -> Moment {
         Self::from_origin(self.distance().saturating_add(delay))
     }
 
@@ -48,17 +48,17 @@ impl fmt::Debug for Moment {
 
 /// A time to live as Redis accepts it: a whole number of milliseconds, from 1 to [`Ttl::MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ttl {
+pub(crate) struct Ttl {
     millis: u64,
 }
 
 impl Ttl {
     /// The shortest TTL, a millisecond.
-    pub const MIN: Ttl = Ttl { millis: 1 };
+    pub(crate) const MIN: Ttl = Ttl { millis: 1 };
 
     /// The longest TTL, about 146 million years. Redis adds the TTL to its clock and refuses a sum
     /// that does not fit into 63 bits. This limit leaves room for the clock.
-    pub const MAX: Ttl = Ttl {
+    pub(crate) const MAX: Ttl = Ttl {
         millis: (i64::MAX / 2) as u64,
     };
 
@@ -68,7 +68,7 @@ impl Ttl {
     ///
     /// [`InvalidTtl`] if the duration is more than [`Ttl::MAX`], or less than a millisecond. Redis
     /// would refuse a TTL of zero, or delete the key at once.
-    pub fn new(duration: Duration) -> Result<Self, InvalidTtl> {
+    pub(crate) fn new(duration: Duration) -> Result<Self, InvalidTtl> {
         let millis = duration.as_millis();
         if millis == 0 {
             return Err(InvalidTtl::TooShort { asked: duration });
@@ -82,17 +82,17 @@ impl Ttl {
     }
 
     /// The number that is sent to Redis.
-    pub const fn as_millis(self) -> u64 {
+    pub(crate) const fn as_millis(self) -> u64 {
         self.millis
     }
 
     /// The TTL as a duration.
-    pub const fn as_duration(self) -> Duration {
+    pub(crate) const fn as_duration(self) -> Duration {
         Duration::from_millis(self.millis)
     }
 }
 
-/// Why a duration can't be a [`Ttl`].
+/// Why a duration can't be a TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum InvalidTtl {

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::error::report::{LeaseEnd, QuarantineNote, RoundReport};
 use crate::master::Fault;
-use crate::runtime::rounded::Rounded;
 use crate::settings::LongTtl;
+use crate::text::Rounded;
 
 pub(super) fn describe_short_lease(remaining: Duration, wanted: Duration) -> String {
     if remaining.is_zero() {

@@ -23,8 +23,8 @@ pub use self::invalid_request::InvalidRequest;
 use crate::error::report::RoundReport;
 use crate::master::Fault;
 use crate::runtime::background;
-use crate::runtime::rounded::Rounded;
 use crate::settings::InvalidTime;
+use crate::text::Rounded;
 
 /// Why a request for a lock has failed.
 ///

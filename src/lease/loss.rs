@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::ExtensionFaults;
 use crate::error::report::{LeaseEnd, RoundReport};
-use crate::runtime::rounded::Rounded;
+use crate::text::Rounded;
 
 /// The text that follows the count when many losses are logged as one line, as in "12 locks were
 /// lost while …". Used if a lease ran out because this process was paused or overloaded.
@@ -111,8 +111,8 @@ pub(super) fn describe(
         ),
         (LossReason::Expired, None, _) => (
             "locks were lost because they were not extended in time",
-            "its lease ran out, because it was not extended in time; remove `ttl` from the \
-             request, or add `auto_extend`"
+            "its lease ran out, because it was not extended in time; extend it sooner, or use a \
+             request without `ttl`, whose lock is extended for you"
                 .to_owned(),
         ),
         (LossReason::MaxHold, _, _) => (

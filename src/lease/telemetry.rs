@@ -20,9 +20,9 @@ use crate::runtime::clock::Clock;
 use crate::runtime::incident::{IncidentKind, Occurrence};
 use crate::runtime::log::SpanSlot;
 use crate::runtime::mutex::lock;
-use crate::runtime::rounded::Rounded;
 use crate::runtime::scheduler::{Timer, new_timer_id};
 use crate::settings::timing::{LONG_HOLD, SUSPENSION_POLL, VERY_LONG_HOLD};
+use crate::text::Rounded;
 
 /// The message of the warning about a lost lock.
 const LOST: &str = "a lock was lost";

@@ -6,9 +6,9 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::redis::ServerError;
-use crate::runtime::rounded::Rounded;
 use crate::settings::risk::Risk;
 use crate::settings::timing::SWITCHOVER_POLL;
+use crate::text::Rounded;
 
 const AVOID_READ_LOCKS: &str = "use a plain lock, or Redis or Valkey";
 

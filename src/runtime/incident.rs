@@ -18,8 +18,8 @@ use crate::core::Moment;
 use crate::runtime::clock::Clock;
 use crate::runtime::log::{self, log, text};
 use crate::runtime::mutex::lock;
-use crate::runtime::rounded::Rounded;
 use crate::settings::timing::{INCIDENT_ENDS_AFTER, INCIDENT_SUMMARY_INTERVAL, POLL_INTERVAL};
+use crate::text::Rounded;
 
 /// The log target of incidents, which the manual documents. At level `debug`, the target also shows
 /// every lost lock and stopped section.

@@ -3,6 +3,8 @@
 //!
 //! The `redquorum` command shares these functions. They are not part of the stable API.
 
+use crate::text::is_unprintable;
+
 const QUOTES: [char; 6] = ['"', '\'', '‘', '’', '“', '”'];
 
 /// Names what is probably not meant to be a part of the value. Never quotes the value.
@@ -17,7 +19,7 @@ pub fn find(value: &str) -> Option<&'static str> {
         "a line end"
     } else if value.trim_matches([' ', '\t']) != value {
         "white space at its start or end"
-    } else if value.contains(is_invisible) {
+    } else if value.contains(is_unprintable) {
         "an invisible character"
     } else {
         return None;
@@ -44,18 +46,4 @@ pub fn find_in_prefix(prefix: &str) -> Option<&'static str> {
 /// Whether white space and a `#` follow the value.
 pub fn has_comment(value: &str) -> bool {
     value.contains(" #") || value.contains("\t#")
-}
-
-/// The list is Unicode's property `Default_Ignorable_Code_Point`, and the annotation characters.
-fn is_invisible(character: char) -> bool {
-    character.is_control()
-        || (character.is_whitespace() && character != ' ')
-        || matches!(
-            character,
-            '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}'
-                | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}'
-                | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}'
-                | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1bca0}'..='\u{1bca3}'
-                | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}'
-        )
 }

@@ -24,11 +24,11 @@ use crate::runtime::crowd::Active;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
-use crate::runtime::rounded::Rounded;
 use crate::settings::Wait;
 use crate::settings::timing::{
     FOR_EVER, POLL_INTERVAL, SWITCHOVER_POLL, SWITCHOVER_WAIT, WAIT_AFTER_QUARANTINE,
 };
+use crate::text::Rounded;
 
 /// The progress of one request, from its start to its result.
 ///

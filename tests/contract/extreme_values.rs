@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::join_all;
-use redquorum::core::Ttl;
 use redquorum::{Builder, DetachError, ExtendError, Guard, LockError, Redlock, Retry, Wait};
 use tokio::runtime::RuntimeFlavor::CurrentThread;
 use tokio::time::{sleep, timeout};
@@ -19,13 +18,14 @@ use crate::support::kind::{DAY, Kind};
 use crate::support::wait::{LIMIT, finished};
 use crate::{assert_none, client, memory_masters, ms, prepare, sized};
 
+const LONGEST_TTL: Duration = Duration::from_millis(i64::MAX as u64 / 2);
+
 fn times() -> [Duration; 5] {
     let least = Duration::from_nanos(1);
-    let longest_ttl = Ttl::MAX.as_duration();
     [
         Duration::ZERO,
         least,
-        longest_ttl,
+        LONGEST_TTL,
         Duration::MAX - least,
         Duration::MAX,
     ]
@@ -238,9 +238,10 @@ async fn check_holders(builder: Builder, kinds: &[Kind]) {
                 Held::Several(guards) => guards.extend(time).await,
                 one => one.guards()[0].extend(time).await,
             };
-            match Ttl::new(time) {
-                Ok(_) => assert!(extended.unwrap() > DAY),
-                Err(_) => assert_matches!(extended, Err(ExtendError::Invalid(_))),
+            if (ms(1)..=LONGEST_TTL).contains(&time) {
+                assert!(extended.unwrap() > DAY);
+            } else {
+                assert_matches!(extended, Err(ExtendError::Invalid(_)));
             }
             match held {
                 Held::One(guard) => hand_over(&redlock, guard, time).await,

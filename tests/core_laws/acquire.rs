@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::core::Vote::{Absent, No, Yes};
+use crate::core::{AcquireRound, AcquireVerdict, Moment, Quorum, Refusal, Tally, Vote};
 use proptest::prelude::*;
-use redquorum::core::Vote::{Absent, No, Yes};
-use redquorum::core::{AcquireRound, AcquireVerdict, Moment, Quorum, Refusal, Tally, Vote};
 
 use crate::round::{self, Count, Reply, Round, with_replies};
 use crate::{Ask, asks, at_millis, nanos, nanos_at, quorums, three_of_five};

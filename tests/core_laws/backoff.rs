@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::{Backoff, InvalidBackoff};
 use proptest::prelude::*;
-use redquorum::core::{Backoff, InvalidBackoff};
 
 use crate::any_duration;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::{Drift, Terms, Ttl};
 use proptest::prelude::*;
-use redquorum::core::{Drift, Terms, Ttl};
 
 use crate::{any_duration, nanos};
 

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use crate::core::Vote::{Absent, No, Yes};
+use crate::core::record::LockRecord;
+use crate::core::{ExtendRound, ExtendVerdict, Lease, LeaseLoss, Moment, Quorum, Tally, Ttl, Vote};
 use proptest::prelude::*;
-use redquorum::core::Vote::{Absent, No, Yes};
-use redquorum::core::record::LockRecord;
-use redquorum::core::{
-    ExtendRound, ExtendVerdict, Lease, LeaseLoss, Moment, Quorum, Tally, Ttl, Vote,
-};
 
 use crate::helpers::{Servers, extend, granted, held, ms, terms, ttl, until};
 use crate::round::{self, Count, Reply, Round, with_replies};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::{Drift, Renewal, Terms, Ttl};
 use proptest::prelude::*;
-use redquorum::core::{Drift, Renewal, Terms, Ttl};
 
 use crate::{any_duration, asks};
 

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::{Age, History, Identity, Overlaps, Quarantine, Sighting, Takeover, Term, Ttl};
 use proptest::prelude::*;
-use redquorum::core::{
-    Age, History, Identity, Overlaps, Quarantine, Sighting, Takeover, Term, Ttl,
-};
 
 use crate::at_millis;
 

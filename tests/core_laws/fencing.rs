@@ -1,10 +1,10 @@
 //! The round that agrees on a fencing token (S16).
 
-use proptest::prelude::*;
-use redquorum::core::{
+use crate::core::{
     AcquireVerdict, FenceRound, Moment, Quorum, Refusal, Terms,
     Vote::{Absent, No, Yes},
 };
+use proptest::prelude::*;
 
 use crate::{Ask, asks, at_millis, quorums, three_of_five};
 

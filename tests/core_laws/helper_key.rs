@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use redquorum::core::{helper_key, is_helper_key};
+use crate::core::{helper_key, is_helper_key};
 
 const NAMES: [&str; 3] = ["fence", "queue", "since"];
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use redquorum::core::record::{Extension, ExtensionReply, LockRecord, MastersView, TakeStatus};
-use redquorum::core::{
+use crate::core::record::{Extension, ExtensionReply, LockRecord, MastersView, TakeStatus};
+use crate::core::{
     Age, Drift, ExtendReply, Lease, MasterSet, Quarantine, Quorum, Takeover, Terms, Ttl,
 };
 

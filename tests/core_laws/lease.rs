@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::{Drift, Lease, Moment, Terms, Ttl};
 use proptest::prelude::*;
-use redquorum::core::{Drift, Lease, Moment, Terms, Ttl};
 
 use crate::{Ask, any_duration, any_moment, asks, at_millis, nanos, nanos_at};
 

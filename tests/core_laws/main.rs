@@ -7,6 +7,10 @@
 
 mod acquire;
 mod backoff;
+// The library keeps its core private, and uses more of it than this crate does.
+#[allow(dead_code, unused_imports, unreachable_pub)]
+#[path = "../../src/core/mod.rs"]
+mod core;
 mod drift;
 mod extension;
 mod extension_schedule;
@@ -33,8 +37,8 @@ mod ttl_margin;
 
 use std::time::Duration;
 
+use crate::core::{Drift, Moment, Quorum, Terms, Ttl};
 use proptest::prelude::*;
-use redquorum::core::{Drift, Moment, Quorum, Terms, Ttl};
 
 /// Every quorum that is allowed, of 1 to 9 masters.
 fn quorums() -> impl Strategy<Value = Quorum> {

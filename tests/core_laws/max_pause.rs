@@ -1,7 +1,7 @@
 //! A quarantine that `max_pause` limits: when a server votes, and how often it is repaired.
 
-use redquorum::core::record::TakeStatus;
-use redquorum::core::{Age, LimitedPause, Term};
+use crate::core::record::TakeStatus;
+use crate::core::{Age, LimitedPause, Term};
 
 use crate::at_millis;
 use crate::failover::QUARANTINE;

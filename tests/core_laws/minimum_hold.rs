@@ -1,6 +1,7 @@
 //! Lengthening a key to its minimum hold: on which masters, and for how long.
 
-use redquorum::core::record::{Lengthening, LockRecord, TakeStatus};
+use crate::core::record::extend::Lengthening;
+use crate::core::record::{LockRecord, TakeStatus};
 
 use crate::at_millis;
 use crate::helpers::{granted, held, ms, set, ttl};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::{Age, Moment, Quarantine, Ttl};
 use proptest::prelude::*;
-use redquorum::core::{Age, Moment, Quarantine, Ttl};
 
 use crate::{any_duration, any_moment};
 

@@ -1,7 +1,7 @@
 //! Quorums, and sets of masters (S1).
 
+use crate::core::{InvalidQuorum, MasterSet, Quorum, Tally, Vote};
 use proptest::prelude::*;
-use redquorum::core::{InvalidQuorum, MasterSet, Quorum, Tally, Vote};
 
 use crate::{quorums, three_of_five};
 

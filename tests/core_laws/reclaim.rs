@@ -1,10 +1,8 @@
 //! Keeping a lock on a master in quarantine: when its server took over and what a reply counts for
 //! (S20), and which keys are stale (S24).
 
-use redquorum::core::record::TakeStatus;
-use redquorum::core::{
-    Age, ExtendReply, Grant, History, Lease, Overlaps, Quarantine, Takeover, Vote,
-};
+use crate::core::record::TakeStatus;
+use crate::core::{Age, ExtendReply, Grant, History, Lease, Overlaps, Quarantine, Takeover, Vote};
 
 use crate::at_millis;
 use crate::failover::{QUARANTINE, enter, takeover};
@@ -88,12 +86,10 @@ fn s20_a_connection_dates_a_takeover_by_when_it_moved_to_the_new_server() {
 }
 
 #[test]
-fn s20_a_quarantine_dates_a_takeover_by_the_age_of_the_server() {
+fn s20_a_takeover_is_dated_by_the_age_of_the_server() {
     let (age, now) = (Age::known(ms(30), at_millis(130)), at_millis(150));
     let at_100 = Takeover::new(Age::since(at_millis(100)), ms(10), at_millis(100));
-    let quarantine = QUARANTINE.with_overlap(ms(10));
-    assert_eq!(quarantine.takeover(age, now), Some(at_100));
-    assert_eq!(Quarantine::OFF.takeover(age, now), None);
+    assert_eq!(Takeover::new(age, ms(10), now), at_100);
 }
 
 #[test]

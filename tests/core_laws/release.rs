@@ -1,9 +1,9 @@
 //! A release: the verdict of its round, where it is retried, and what the owner learns.
 
+use crate::core::Vote::{self, Absent, No, Yes};
+use crate::core::record::{LockRecord, MastersView, ReleaseOutcome, TakeStatus, Via};
+use crate::core::{Grant, Moment, Quorum, Refusal, ReleaseRound, ReleaseVerdict, Tally};
 use proptest::prelude::*;
-use redquorum::core::Vote::{self, Absent, No, Yes};
-use redquorum::core::record::{LockRecord, MastersView, ReleaseOutcome, TakeStatus, Via};
-use redquorum::core::{Grant, Moment, Quorum, Refusal, ReleaseRound, ReleaseVerdict, Tally};
 
 use crate::helpers::{Servers, granted, held, ms, set, terms, ttl, until};
 use crate::round::{self, Count, Round, with_replies};

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use redquorum::core::record::{MastersView, REPAIR_PAUSE, TakeStatus};
-use redquorum::core::{Age, ExtendReply, ExtendStep, ExtendVerdict, Grant, Lease, Takeover, Vote};
+use crate::core::record::ExtendStep;
+use crate::core::record::{MastersView, REPAIR_PAUSE, TakeStatus};
+use crate::core::{Age, ExtendReply, ExtendVerdict, Grant, Lease, Takeover, Vote};
 
 use crate::at_millis;
 use crate::helpers::{Servers, extend, granted, held, ms, reply, set, until};

@@ -3,8 +3,8 @@
 
 use std::{fmt::Debug, time::Duration};
 
+use crate::core::{MasterSet, Moment, Tally, Vote};
 use proptest::{prelude::*, test_runner::TestCaseError};
-use redquorum::core::{MasterSet, Moment, Tally, Vote};
 
 type Law = Result<(), TestCaseError>;
 

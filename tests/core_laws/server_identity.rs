@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::{Age, History, Identity, Moment, Overlaps, Sighting};
 use proptest::prelude::*;
-use redquorum::core::{Age, History, Identity, Moment, Overlaps, Sighting};
 
 use crate::any_moment;
 

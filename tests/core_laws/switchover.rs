@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use redquorum::core::Switchover::{Possible, Proved, ProvedIn, Unknown};
-use redquorum::core::{
+use crate::core::Switchover::{Possible, Proved, ProvedIn, Unknown};
+use crate::core::{
     Drift, Grant, History, Lease, Overlaps, Quarantine, Replication, Switchover, Term,
 };
 

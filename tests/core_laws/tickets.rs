@@ -1,7 +1,7 @@
 //! Tickets: whether one may be resumed although masters have restarted (S26), and its release.
 
-use redquorum::core::TicketCopies;
-use redquorum::core::record::PendingRelease;
+use crate::core::TicketCopies;
+use crate::core::record::PendingRelease;
 
 use crate::helpers::{set, ttl};
 use crate::three_of_five;

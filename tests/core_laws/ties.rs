@@ -1,8 +1,8 @@
 //! The verdict of a round that was refused and asks again to break a tie.
 
+use crate::core::Vote::{Absent, No, Yes};
+use crate::core::{AcquireRound, AcquireVerdict, Moment, Refusal, TieReply};
 use proptest::prelude::*;
-use redquorum::core::Vote::{Absent, No, Yes};
-use redquorum::core::{AcquireRound, AcquireVerdict, Moment, Refusal, TieReply};
 
 use crate::acquire::{Refused, example, refused_rounds};
 use crate::round::Reply;

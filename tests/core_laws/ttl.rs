@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use crate::core::{Drift, InvalidTerms, InvalidTtl, Terms, Ttl};
 use proptest::prelude::*;
-use redquorum::core::{Drift, InvalidTerms, InvalidTtl, Terms, Ttl};
 
 use crate::lease::drifts;
 use crate::{any_duration, nanos};

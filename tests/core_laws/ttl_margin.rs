@@ -3,10 +3,9 @@
 
 use std::time::Duration;
 
-use redquorum::core::record::ExtensionReply;
-use redquorum::core::{
-    Age, Drift, ExtendReply, ExtendStep, Grant, History, Lease, Overlaps, Takeover, Term, Vote,
-};
+use crate::core::record::ExtendStep;
+use crate::core::record::ExtensionReply;
+use crate::core::{Age, Drift, ExtendReply, Grant, History, Lease, Overlaps, Takeover, Term, Vote};
 
 use crate::at_millis;
 use crate::failover::{enter, takeover};

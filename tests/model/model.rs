@@ -13,5 +13,9 @@
 //! only.
 
 mod budget;
+// The library keeps its core private, and uses more of it than this crate does.
+#[allow(dead_code, unused_imports)]
+#[path = "../../src/core/mod.rs"]
+mod core;
 mod main_model;
 mod small_models;

@@ -3,6 +3,8 @@
 use std::fs;
 
 use nix::unistd::Pid;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 
 #[derive(Clone, Copy, PartialEq)]
 pub struct Process {
@@ -16,21 +18,15 @@ pub struct Process {
 }
 
 impl Process {
-    /// Reads proc_pid_stat(5). Field 2, the name in parentheses, may contain any character, so the
-    /// fields are counted from field 3.
     pub fn read(pid: Pid) -> Option<Self> {
-        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        let fields: Vec<_> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        let field = |number: usize| fields.get(number - 3).copied();
-        let (state, threads) = (field(3)?, field(20)?);
+        let stat = read_stat(pid)?;
         Some(Self {
             pid,
-            group: Pid::from_raw(field(5)?.parse().ok()?),
-            session: Pid::from_raw(field(6)?.parse().ok()?),
-            started: field(22)?.parse().ok()?,
+            group: Pid::from_raw(stat.pgrp),
+            session: Pid::from_raw(stat.session),
+            started: stat.starttime,
             // The state is that of the main thread, which may exit before the others.
-            is_zombie: state == "Z" && threads == "1",
+            is_zombie: stat.state == 'Z' && stat.num_threads == 1,
         })
     }
 
@@ -58,8 +54,12 @@ impl Process {
 
 /// The pid for a message, with the program's name if that is known.
 pub fn describe(pid: Pid) -> String {
-    match fs::read(format!("/proc/{pid}/comm")) {
-        Ok(name) => format!("{pid} ({})", String::from_utf8_lossy(&name).trim_end()),
-        Err(_) => pid.to_string(),
+    match read_stat(pid) {
+        Some(stat) => format!("{pid} ({})", stat.comm),
+        None => pid.to_string(),
     }
+}
+
+fn read_stat(pid: Pid) -> Option<Stat> {
+    Stat::from_file(format!("/proc/{pid}/stat")).ok()
 }

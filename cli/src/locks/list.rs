@@ -18,12 +18,10 @@ use crate::exit::Exit;
 use crate::name::Name;
 use crate::output::Output;
 use crate::settings::Settings;
+use crate::table::{self, Column, WIDEST_PADDING};
 
 /// Limits the table of jobs, because a service may have a job for each order.
 const JOBS_SHOWN: usize = 10;
-
-/// Limits the padding, so that one long name does not widen every row.
-const WIDEST_COLUMN: usize = 60;
 
 #[derive(Args)]
 pub struct List {
@@ -156,20 +154,14 @@ fn table<const N: usize>(
     heading: [&str; N],
     body: impl Iterator<Item = [String; N]>,
 ) -> Vec<String> {
-    let mut rows = vec![heading.map(str::to_owned)];
-    rows.extend(body);
-    let widths: [usize; N] = std::array::from_fn(|column| {
-        rows.iter()
-            .map(|row| row[column].chars().count())
-            .fold(0, usize::max)
-            .min(WIDEST_COLUMN)
+    let mut columns = heading.map(|title| Column {
+        cells: vec![title.to_owned()],
+        is_right_aligned: false,
     });
-    let line = |row: &[String; N]| {
-        let cells = row
-            .iter()
-            .zip(widths)
-            .map(|(cell, width)| format!("{cell:width$}  "));
-        cells.collect::<String>().trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
+    for row in body {
+        for (column, cell) in columns.iter_mut().zip(row) {
+            column.cells.push(cell);
+        }
+    }
+    table::lines(&columns, WIDEST_PADDING)
 }

@@ -3,17 +3,13 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use redquorum::Origin;
+use redquorum::text::Rounded;
 
 /// The end of the year 9999, after which RFC 3339 has no dates.
 const LAST_DATE: Duration = Duration::from_secs(253_402_300_799);
 
-/// Formats a duration. From one minute up, only the two largest units are shown, as in `1h 5m`.
 pub fn time(duration: Duration) -> String {
-    if duration < Duration::from_secs(60) {
-        return format!("{duration:.1?}");
-    }
-    let text = humantime::format_duration(Duration::from_secs(duration.as_secs())).to_string();
-    text.split(' ').take(2).collect::<Vec<_>>().join(" ")
+    Rounded(duration).to_string()
 }
 
 /// Formats a time since the Unix epoch in UTC, with milliseconds if it has any. `None` after the

@@ -1,9 +1,18 @@
 //! Controls the terminal for `top`: draws on the alternate screen, and reads the keyboard.
+//!
+//! crossterm only draws. Its raw mode would turn Ctrl-C and Ctrl-Z off, and its reader would take
+//! what the user has typed ahead for the shell.
 
 use std::env;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
+use crossterm::cursor::{Hide, MoveTo, Show};
+use crossterm::style::{ContentStyle, Print, Stylize};
+use crossterm::terminal::{
+    Clear, ClearType, DisableLineWrap, EnableLineWrap, EnterAlternateScreen, LeaveAlternateScreen,
+};
+use crossterm::{execute, queue};
 use rustix::process::getpgrp;
 use rustix::termios::{
     LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetpgrp, tcgetwinsize,
@@ -12,12 +21,6 @@ use rustix::termios::{
 use tokio::time::sleep;
 
 use super::view::{Size, Style, StyledLine};
-
-/// Switches to the alternate screen, hides the cursor, and turns line wrapping off.
-const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
-const LEAVE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
-const ERASE_LINE: &str = "\x1b[K";
-const RESET_STYLE: &str = "\x1b[m";
 
 /// For terminals that report no size, such as serial consoles.
 const DEFAULT_SIZE: Size = Size {
@@ -98,18 +101,21 @@ impl Screen {
         if !self.is_entered {
             self.enter()?;
         }
-        let mut frame = String::new();
-        for row in 0..self.size().height {
-            frame += &format!("\x1b[{};1H{ERASE_LINE}", row + 1);
+        // One write for the whole frame, so that it does not flicker.
+        let mut frame = Vec::new();
+        for (row, y) in (0..self.size().height).zip(0..u16::MAX) {
+            queue!(frame, MoveTo(0, y), Clear(ClearType::UntilNewLine))?;
             match lines.get(row) {
                 Some(line) if self.has_colours => {
-                    frame.extend([escape_sequence(line.style), &line.text, RESET_STYLE]);
+                    queue!(frame, Print(appearance(line.style).apply(&line.text)))?;
                 }
-                Some(line) => frame += &line.text,
+                Some(line) => queue!(frame, Print(&line.text))?,
                 None => {}
             }
         }
-        write(&frame)
+        let mut stdout = io::stdout();
+        stdout.write_all(&frame)?;
+        stdout.flush()
     }
 
     /// Waits for the key q. The future is cancel safe.
@@ -139,14 +145,17 @@ impl Screen {
         mode.special_codes[SpecialCodeIndex::VMIN] = 1;
         set_mode(&mode)?;
         self.is_entered = true;
-        write(ENTER)
+        execute!(io::stdout(), EnterAlternateScreen, Hide, DisableLineWrap)
     }
 
     /// Restores the terminal, until the next `draw`.
     pub fn leave(&mut self) {
-        if std::mem::take(&mut self.is_entered)
-            && let Err(error) = set_mode(&self.original_mode).and(write(LEAVE))
-        {
+        if !std::mem::take(&mut self.is_entered) {
+            return;
+        }
+        let mode = set_mode(&self.original_mode);
+        let screen = execute!(io::stdout(), EnableLineWrap, Show, LeaveAlternateScreen);
+        if let Err(error) = mode.and(screen) {
             tracing::debug!(%error, "can't restore the terminal");
         }
     }
@@ -166,20 +175,15 @@ fn set_mode(mode: &Termios) -> io::Result<()> {
     Ok(())
 }
 
-fn write(text: &str) -> io::Result<()> {
-    let mut stdout = io::stdout();
-    stdout.write_all(text.as_bytes())?;
-    stdout.flush()
-}
-
-fn escape_sequence(style: Style) -> &'static str {
+fn appearance(style: Style) -> ContentStyle {
+    let plain = ContentStyle::new();
     match style {
-        Style::Plain => "",
-        Style::Titles => "\x1b[1m",
-        Style::Critical => "\x1b[1;31m",
-        Style::Warning => "\x1b[33m",
-        Style::Busy => "\x1b[36m",
-        Style::Faint => "\x1b[2m",
+        Style::Plain => plain,
+        Style::Titles => plain.bold(),
+        Style::Critical => plain.bold().dark_red(),
+        Style::Warning => plain.dark_yellow(),
+        Style::Busy => plain.dark_cyan(),
+        Style::Faint => plain.dim(),
     }
 }
 

@@ -2,21 +2,15 @@
 
 use std::time::Duration;
 
+use redquorum::text::Rounded;
+use textwrap::{Options, WordSplitter};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 const ELLIPSIS: &str = "..";
 
-/// Formats a duration with its two largest units, rounded down, as in `1h05m`.
+/// Formats a duration without its milliseconds, which a sample can't resolve.
 pub fn time(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    let minutes = seconds / 60;
-    let hours = minutes / 60;
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3_600 => format!("{minutes}m{:02}s", seconds % 60),
-        3_600..86_400 => format!("{hours}h{:02}m", minutes % 60),
-        _ => format!("{}d{:02}h", hours / 24, hours % 24),
-    }
+    Rounded(Duration::from_secs(duration.as_secs())).to_string()
 }
 
 /// Cuts the middle out of a text that is too wide, because names often differ only at the end.
@@ -32,21 +26,19 @@ pub fn shorten(text: &str, width: usize) -> String {
     format!("{head}{ELLIPSIS}{tail}")
 }
 
-/// Breaks a text at spaces into at most `most_lines` lines, and indents all but the first. The last
-/// line takes the rest of the text, even if that exceeds `width`.
+/// Breaks a text into at most `most_lines` lines, and indents all but the first. The last line takes
+/// the rest of the text, even if that exceeds `width`.
 pub fn wrap(text: &str, width: usize, most_lines: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        let is_last = lines.len() >= most_lines;
-        match lines.last_mut() {
-            Some(line) if is_last || line.width() + 1 + word.width() <= width => {
-                line.extend([" ", word])
-            }
-            Some(_) => lines.push(format!("  {word}")),
-            None => lines.push(word.to_owned()),
-        }
+    let options = Options::new(width)
+        .subsequent_indent("  ")
+        .break_words(false)
+        .word_splitter(WordSplitter::NoHyphenation);
+    let mut lines = textwrap::wrap(text, options).into_iter().map(String::from);
+    let mut shown = Vec::from_iter(lines.by_ref().take(most_lines.max(1)));
+    if let Some(last) = shown.last_mut() {
+        last.extend(lines.map(|line| format!(" {}", line.trim_start())));
     }
-    lines
+    shown
 }
 
 /// The length in bytes of the leading characters that fit in `width` columns. A zero-width

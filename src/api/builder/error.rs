@@ -97,7 +97,9 @@ pub enum ConfigError {
         reason: String,
     },
     /// Certificates were given, but all connections would be in plain text.
-    #[error("a CA file or client certificate is set, but no URL uses TLS: write rediss://")]
+    #[error(
+        "a CA file or client certificate is set, but no URL uses TLS: write rediss://, or remove `tls_ca_file` and the certificate (REDQUORUM_TLS_CA_FILE, REDQUORUM_TLS_CERT_FILE)"
+    )]
     TlsUnused,
     /// A timeout is so short that healthy masters would miss it.
     #[error("a {of} time-out of {timeout:?} is too short; the least is {least:?}")]

@@ -6,11 +6,12 @@ use std::io::Read;
 use std::path::Path;
 
 use super::Config;
+use crate::text::decode;
 
 const MAX_BYTES: u64 = 1 << 20;
 
 pub(in crate::api) fn read(path: &Path) -> Result<Config, String> {
-    parse(&decode(load(path)?)?)
+    parse(&decode(&load(path)?)?)
 }
 
 fn load(path: &Path) -> Result<Vec<u8>, String> {
@@ -22,73 +23,21 @@ fn load(path: &Path) -> Result<Vec<u8>, String> {
     }
 }
 
-fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    if matches!(
-        bytes[..],
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=127, ..] | [1..=127, 0, ..]
-    ) {
-        return Err("the file is UTF-16; save it as UTF-8".to_owned());
-    }
-    String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = valid.split(|byte| *byte == b'\n').count();
-        format!("line {line}: invalid UTF-8; save the file as UTF-8")
-    })
-}
-
 fn parse(text: &str) -> Result<Config, String> {
-    let text = text.trim_start_matches('\u{feff}');
     toml::from_str(text).map_err(|error| {
-        let before = error
-            .span()
-            .and_then(|span| text.get(..span.start))
-            .unwrap_or_default();
-        let number =
-            line_of_duplicate_key(text, error.message()).unwrap_or(before.split('\n').count());
-        let line = text.split('\n').nth(number - 1).unwrap_or_default();
-        let cause =
-            diagnose_paste_error(line).unwrap_or_else(|| redact_unknown_key(error.message()));
-        match key_of(line) {
-            Some(key) => format!("line {number}, `{key}`: {cause}"),
-            None => format!("line {number}: {cause}"),
+        let before = error.span().and_then(|span| text.get(..span.start));
+        let before = before.unwrap_or_default();
+        let start = before.rfind('\n').map_or(0, |end| end + 1);
+        let place = format!(
+            "line {}, column {}",
+            before.split('\n').count(),
+            before[start..].chars().count() + 1
+        );
+        let cause = redact_unknown_key(error.message());
+        match text[start..].lines().next().and_then(key_of) {
+            Some(key) => format!("{place}, `{key}`: {cause}"),
+            None => format!("{place}: {cause}"),
         }
-    })
-}
-
-/// Finds the line that repeats a setting in its other spelling, such as `max_ttl` after `max-ttl`.
-/// serde's error points to the first line of the table instead.
-fn line_of_duplicate_key(text: &str, message: &str) -> Option<usize> {
-    let field = message
-        .strip_prefix("duplicate field `")?
-        .split('`')
-        .next()?;
-    let sets_field = |line| key_of(line).is_some_and(|key| key.replace('_', "-") == field);
-    let mut numbers = text
-        .split('\n')
-        .zip(1..)
-        .filter(|(line, _)| sets_field(line));
-    Some(numbers.nth(1)?.1)
-}
-
-/// Returns a remedy if the line has characters that come from pasting formatted text, such as curly
-/// quotes or no-break spaces.
-fn diagnose_paste_error(line: &str) -> Option<String> {
-    let code = line.split('#').next().unwrap_or_default();
-    if code.trim_start().starts_with("```") {
-        return Some("remove the Markdown code fence".to_owned());
-    }
-    let mut outside_strings = code.split(['"', '\'']).step_by(2).flat_map(str::chars);
-    outside_strings.find_map(|character| {
-        let remedy = match character {
-            '\u{a0}' | '\u{202f}' => "use a plain space for the no-break space",
-            '\u{2000}'..='\u{200f}' | '\u{2060}' | '\u{3000}' | '\u{feff}' => {
-                "remove the invisible character"
-            }
-            '\u{2010}'..='\u{2015}' => "use a hyphen for the dash",
-            '\u{2018}'..='\u{201f}' => "use a straight quote for the curly quote",
-            _ => return None,
-        };
-        Some(format!("{remedy} (U+{:04X})", character as u32))
     })
 }
 
@@ -150,7 +99,7 @@ mod tests {
             millis: u32,
         ) {
             let text = format!("{start}max{hyphen}ttl{equals}'{millis}ms'{end}quorum{equals}2{end}");
-            let config = decode(text.into()).and_then(|text| parse(&text)).unwrap();
+            let config = parse(&decode(text.as_bytes()).unwrap()).unwrap();
             prop_assert_eq!(config.max_ttl.map(|ttl| ttl.as_millis()), Some(millis.into()));
             prop_assert_eq!(config.quorum, Some(2));
         }

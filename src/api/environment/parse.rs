@@ -57,7 +57,7 @@ pub(super) fn urls(lists: &[&str]) -> Result<Vec<String>, String> {
     let urls = Route::split(lists);
     check_count(urls.len()).map_err(|error| error.to_string())?;
     for url in &urls {
-        Route::check(url).map_err(|error| error.to_string())?;
+        Route::check(url).map_err(|error| explain(url, &error.to_string()))?;
     }
     Ok(urls)
 }

@@ -8,56 +8,56 @@ use crate::core::{ExtendRound, Lease, MasterSet, Moment, Quorum, Terms, Ttl, Vot
 
 /// One round that extends a lock. Several may run at a time, because none shortens a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Extension {
+pub(crate) struct Extension {
     /// The TTL, drift and minimum validity of the new lease.
-    pub terms: Terms,
+    pub(crate) terms: Terms,
     /// When the round began.
-    pub asked: Moment,
+    pub(crate) asked: Moment,
     /// The lease before this extension.
-    pub old: Lease,
+    pub(crate) old: Lease,
     /// These masters are sent `SET NX` before the extension.
-    pub set_first: MasterSet,
+    pub(crate) set_first: MasterSet,
     /// The TTL of that `SET NX`.
-    pub set_life: Ttl,
+    pub(crate) set_life: Ttl,
     /// The TTL to write on a server that can't compare the new TTL with the key's current one.
     /// `None` if that could shorten the key; such a server then refuses the extension.
-    pub fixed_life: Option<Ttl>,
+    pub(crate) fixed_life: Option<Ttl>,
     /// The TTL from which a master's quarantine is computed. It is at least the lock's original
     /// TTL, so that a short extension does not let a restarted master vote early (S13).
-    pub voting_on: Ttl,
+    pub(crate) voting_on: Ttl,
     /// The masters that have voted no since the last call of [`LockRecord::drop_denied_grants`].
-    pub voted_no: MasterSet,
+    pub(crate) voted_no: MasterSet,
 }
 
 /// One master's reply to an [`Extension`].
 #[derive(Clone, Copy, Debug)]
-pub struct ExtensionReply {
+pub(crate) struct ExtensionReply {
     /// Whether the key was extended.
-    pub reply: ExtendReply,
+    pub(crate) reply: ExtendReply,
     /// When the reply arrived.
-    pub arrived: Moment,
+    pub(crate) arrived: Moment,
     /// By how much the key outlives its lease on that server (S22).
-    pub margin: Duration,
+    pub(crate) margin: Duration,
 }
 
 /// The commands that make a key last for a minimum hold above its TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lengthening {
+pub(crate) struct Lengthening {
     /// These masters missed the request, and are first sent `SET NX` with the request's TTL.
-    pub set_first: MasterSet,
+    pub(crate) set_first: MasterSet,
     /// The new TTL of the key.
-    pub life: Ttl,
+    pub(crate) life: Ttl,
 }
 
 impl Extension {
     /// The round that counts the votes.
-    pub fn round(&self, quorum: Quorum) -> ExtendRound {
+    pub(crate) fn round(&self, quorum: Quorum) -> ExtendRound {
         ExtendRound::new(quorum, self.terms, self.asked, self.old)
     }
 
     /// Whether the lease that a quorum has confirmed replaces the `present` one. If another
     /// extension has moved the deadline meanwhile, the later deadline stands.
-    pub fn replaces(&self, present: Lease, confirmed: Lease) -> bool {
+    pub(crate) fn replaces(&self, present: Lease, confirmed: Lease) -> bool {
         present == self.old || present.deadline() <= confirmed.deadline()
     }
 }
@@ -65,7 +65,7 @@ impl Extension {
 impl LockRecord {
     /// Begins an extension of the lease `old`. `None` if that has run out, or a release was sent
     /// (S9, S12).
-    pub fn extend(
+    pub(crate) fn extend(
         &mut self,
         view: &impl MastersView,
         now: Moment,
@@ -106,7 +106,7 @@ impl LockRecord {
 
     /// Plans the commands that make the key last for a minimum hold. `None` if the hold is already
     /// over, or the key's first TTL covers it.
-    pub fn lengthen(&mut self, now: Moment, min_hold: Duration) -> Option<Lengthening> {
+    pub(crate) fn lengthen(&mut self, now: Moment, min_hold: Duration) -> Option<Lengthening> {
         let is_covered = Ttl::new(min_hold).is_ok_and(|hold| hold <= self.first_key_ttl);
         if is_covered && self.min_hold_from == self.requested_at {
             return None;
@@ -122,7 +122,7 @@ impl LockRecord {
 
     /// Records that a `SET NX` of an extension or a lengthening went to these masters, so that the
     /// release follows it.
-    pub fn record_sets(&mut self, via: Via, masters: MasterSet) {
+    pub(crate) fn record_sets(&mut self, via: Via, masters: MasterSet) {
         for master in masters.iter() {
             self.assert_active();
             self.rows[master].record_repair(via);
@@ -131,7 +131,7 @@ impl LockRecord {
 
     /// Turns a master's reply to an extension into its vote. A yes is stored as the master's new
     /// grant, and a no is added to `extension.voted_no`.
-    pub fn count(
+    pub(crate) fn count(
         &mut self,
         view: &impl MastersView,
         extension: &mut Extension,
@@ -155,7 +155,7 @@ impl LockRecord {
 
     /// Call this only after a quorum has confirmed the lock in this extension (S9). Drops the
     /// grants of the masters that voted no, and returns these masters, which are due for repair.
-    pub fn drop_denied_grants(
+    pub(crate) fn drop_denied_grants(
         &mut self,
         view: &impl MastersView,
         extension: &mut Extension,
@@ -174,7 +174,7 @@ impl LockRecord {
 
     /// The masters that have no valid grant: they never gave one, it has run out or was dropped, or
     /// their server was replaced since.
-    pub fn without_grant(&self, view: &impl MastersView, now: Moment) -> MasterSet {
+    pub(crate) fn without_grant(&self, view: &impl MastersView, now: Moment) -> MasterSet {
         self.masters_where(|master, _| {
             let (grant, takeover) = self.grant(view, master);
             grant.step(takeover, now) == ExtendStep::SetAndExtend

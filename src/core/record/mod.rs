@@ -31,7 +31,7 @@
 //! | released | the release. If it may have the key, it is not skipped while it is merely silent, and the release is retried until it confirms, behind any `SET` that may still be on its way (S7) | `release.rs` |
 //! | lost | the release, with the same retries. After that it gets nothing but the owner's release (S12) | `release.rs` |
 
-mod extend;
+pub(crate) mod extend;
 mod invariants;
 mod monitor;
 mod reclaim;
@@ -41,12 +41,12 @@ mod row;
 
 use std::time::Duration;
 
-pub use self::extend::{Extension, ExtensionReply, Lengthening};
-pub use self::monitor::REPAIR_PAUSE;
-pub use self::reclaim::{Grant, Takeover};
-pub use self::release::{PendingRelease, ReleaseOutcome, Retries};
-pub use self::repair::{ExtendReply, ExtendStep};
-pub use self::row::TakeStatus;
+pub(crate) use self::extend::{Extension, ExtensionReply};
+pub(crate) use self::monitor::REPAIR_PAUSE;
+pub(crate) use self::reclaim::{Grant, Takeover};
+pub(crate) use self::release::{PendingRelease, ReleaseOutcome, Retries};
+pub(crate) use self::repair::{ExtendReply, ExtendStep};
+pub(crate) use self::row::TakeStatus;
 
 use self::monitor::RepairBackoff;
 use self::row::MasterRow;
@@ -55,7 +55,7 @@ use super::{Drift, Lease, MasterSet, Moment, Quarantine, Quorum, Refusal, Ttl};
 /// One of the two sets of connections that a lock uses. Commands for a master keep their order only
 /// within one set (S7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Via {
+pub(crate) enum Via {
     /// The connections over which the lock was requested. They end with the caller's runtime.
     Own,
     /// The connections of the library's thread.
@@ -64,7 +64,7 @@ pub enum Via {
 
 /// What a [`LockRecord`] needs from its surroundings: the settings, and the state of each master as
 /// one set of connections sees it.
-pub trait MastersView {
+pub(crate) trait MastersView {
     /// The quorum that decides.
     fn quorum(&self) -> Quorum;
     /// The allowance for the drift of clocks.
@@ -94,7 +94,7 @@ enum LockPhase {
 
 /// The state of one token on all masters, from its request to its release.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct LockRecord {
+pub(crate) struct LockRecord {
     rows: Box<[MasterRow]>,
     phase: LockPhase,
     requested_at: Moment,
@@ -120,7 +120,13 @@ pub struct LockRecord {
 impl LockRecord {
     /// The record of a request that was sent to all `masters` at `now`, over its [own](Via::Own)
     /// connections.
-    pub fn new(masters: usize, now: Moment, ttl: Ttl, key_life: Ttl, has_margin: bool) -> Self {
+    pub(crate) fn new(
+        masters: usize,
+        now: Moment,
+        ttl: Ttl,
+        key_life: Ttl,
+        has_margin: bool,
+    ) -> Self {
         let record = Self {
             rows: vec![MasterRow::default(); masters].into(),
             phase: LockPhase::Active,
@@ -140,23 +146,23 @@ impl LockRecord {
 
     /// Records one master's reply to the request for the lock, or the lack of a reply. Replies may
     /// arrive long after the verdict (S8).
-    pub fn record_take(&mut self, master: usize, take: TakeStatus) {
+    pub(crate) fn record_take(&mut self, master: usize, take: TakeStatus) {
         self.rows[master].record_take(take);
     }
 
     /// Records that a quorum has granted the request, for this lease.
-    pub fn record_win(&mut self, lease: Lease) {
+    pub(crate) fn record_win(&mut self, lease: Lease) {
         self.assert_active();
         self.first_lease = lease;
     }
 
     /// Records that the request has failed.
-    pub fn record_refusal(&mut self, refusal: Refusal) {
+    pub(crate) fn record_refusal(&mut self, refusal: Refusal) {
         self.set_phase(LockPhase::Refused(refusal));
     }
 
     /// Why the request has failed. `None` if it has not, or after the owner's release.
-    pub fn refusal(&self) -> Option<Refusal> {
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
         match self.phase {
             LockPhase::Refused(refusal) => Some(refusal),
             _ => None,
@@ -164,31 +170,31 @@ impl LockRecord {
     }
 
     /// Whether the key may still be set or extended (S12).
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.phase == LockPhase::Active
     }
 
     /// Whether the owner has released the lock.
-    pub fn is_released(&self) -> bool {
+    pub(crate) fn is_released(&self) -> bool {
         self.phase == LockPhase::Released
     }
 
     /// Sets the minimum hold: the key stays for this long after the request, even if the owner
     /// releases the lock earlier.
-    pub fn set_min_hold(&mut self, min_hold: Duration) {
+    pub(crate) fn set_min_hold(&mut self, min_hold: Duration) {
         self.min_hold_until = self.min_hold_from.after(min_hold);
     }
 
     /// Lengthens the minimum hold, so that the key stays until `end` even on a master whose clock
     /// runs fast (S17). Does nothing if `end` has passed.
-    pub fn hold_until(&mut self, end: Moment, drift: Drift, now: Moment) {
+    pub(crate) fn hold_until(&mut self, end: Moment, drift: Drift, now: Moment) {
         if let Ok(left) = Ttl::new(end.since(now)) {
             self.min_hold_until = self.min_hold_until.max(end.after(drift.of(left)));
         }
     }
 
     /// Makes later calls of `set_min_hold` count from `now`, instead of from the request.
-    pub fn restart_min_hold(&mut self, now: Moment) {
+    pub(crate) fn restart_min_hold(&mut self, now: Moment) {
         self.min_hold_from = now;
     }
 

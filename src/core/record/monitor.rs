@@ -8,7 +8,7 @@ use super::{LockRecord, MastersView};
 use crate::core::{Lease, MasterSet, Moment};
 
 /// The first delay between two repairs of one lock. It doubles while the same masters lack the key.
-pub const REPAIR_PAUSE: Duration = Duration::from_millis(10);
+pub(crate) const REPAIR_PAUSE: Duration = Duration::from_millis(10);
 
 /// The upper limit of the delay between two repairs: a quarter of the default TTL.
 const LONGEST_REPAIR_PAUSE: Duration = Duration::from_millis(2_500);
@@ -25,13 +25,13 @@ pub(super) struct RepairBackoff {
 
 impl LockRecord {
     /// The masters that a repair can help: they are reachable, and have no valid grant.
-    pub fn repairable(&self, view: &impl MastersView, now: Moment) -> MasterSet {
+    pub(crate) fn repairable(&self, view: &impl MastersView, now: Moment) -> MasterSet {
         let lacking = self.without_grant(view, now);
         self.masters_where(|master, _| lacking.contains(master) && view.is_reachable(master))
     }
 
     /// The masters that restarted or failed over, and whose vote the holder can still keep.
-    pub fn reclaimable(&self, view: &impl MastersView, now: Moment) -> MasterSet {
+    pub(crate) fn reclaimable(&self, view: &impl MastersView, now: Moment) -> MasterSet {
         self.masters_where(|master, _| {
             let (grant, takeover) = self.grant(view, master);
             takeover.is_some_and(|takeover| grant.allows_reclaim(takeover, now))
@@ -40,7 +40,12 @@ impl LockRecord {
 
     /// Schedules a repair for those of the `changed` masters that are repairable. Cancels it for
     /// masters that no longer are.
-    pub fn schedule_repairs(&mut self, view: &impl MastersView, now: Moment, changed: MasterSet) {
+    pub(crate) fn schedule_repairs(
+        &mut self,
+        view: &impl MastersView,
+        now: Moment,
+        changed: MasterSet,
+    ) {
         let scheduled = self.masters_where(|_, row| row.wants_repair || row.was_repair_tried);
         if changed.union(scheduled).is_empty() {
             return;
@@ -60,7 +65,7 @@ impl LockRecord {
     /// The time until the next repair, or `None` if none is scheduled. A master's first repair is
     /// due at once. Further ones back off, because another client's value may occupy the key for
     /// long.
-    pub fn repair_due_in(&self, now: Moment) -> Option<Duration> {
+    pub(crate) fn repair_due_in(&self, now: Moment) -> Option<Duration> {
         let pause = if self.is_repeated_repair() {
             REPAIR_PAUSE * 2_u32.saturating_pow(self.repair_backoff.doublings)
         } else {
@@ -75,7 +80,7 @@ impl LockRecord {
     }
 
     /// Records that the scheduled repair has run, successfully or not, and advances the backoff.
-    pub fn record_repair(&mut self, now: Moment) {
+    pub(crate) fn record_repair(&mut self, now: Moment) {
         let doublings = if self.is_repeated_repair() {
             self.repair_backoff.doublings + 1
         } else {
@@ -98,7 +103,7 @@ impl LockRecord {
     }
 
     /// Whether the lock is lost, given the masters on which a command sent at `asked` found no key.
-    pub fn is_gone(
+    pub(crate) fn is_gone(
         &self,
         view: &impl MastersView,
         now: Moment,
@@ -114,7 +119,12 @@ impl LockRecord {
 
     /// The masters on which any other holder's token is stale: they are in quarantine, and their
     /// previous server has granted this lease.
-    pub fn with_stale_keys(&self, view: &impl MastersView, now: Moment, lease: Lease) -> MasterSet {
+    pub(crate) fn with_stale_keys(
+        &self,
+        view: &impl MastersView,
+        now: Moment,
+        lease: Lease,
+    ) -> MasterSet {
         if !lease.is_valid(now) || !view.quarantine().allows_removal(self.requested_at, now) {
             return MasterSet::EMPTY;
         }

@@ -21,7 +21,7 @@ use crate::core::{Age, Drift, Lease, Moment, Ttl};
 /// When the server that now answers for a master took over: after a restart, a promotion or the
 /// move of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Takeover {
+pub(crate) struct Takeover {
     /// The latest time at which the current server can have taken over.
     pub(in crate::core) at: Moment,
     /// Until this time, a replaced server may still grant locks.
@@ -35,7 +35,7 @@ pub struct Takeover {
 impl Takeover {
     /// The takeover by a server that has this age at `now`. The previous server may go on granting
     /// locks for `overlap`.
-    pub fn new(age: Age, overlap: Duration, now: Moment) -> Self {
+    pub(crate) fn new(age: Age, overlap: Duration, now: Moment) -> Self {
         let before = |time: Moment| {
             Moment::from_origin(time.since(Moment::default()).saturating_sub(age.at(now)))
         };
@@ -50,7 +50,7 @@ impl Takeover {
     /// Whether this takeover is a failover (a takeover with an overlap) that happened after `time`.
     /// If so, a round that began at `time` may have been answered by the old primary, so the extra
     /// TTL (the *margin*) that the round gave the key won't count in the next failover.
-    pub fn is_failover_after(self, time: Moment) -> bool {
+    pub(crate) fn is_failover_after(self, time: Moment) -> bool {
         time < self.at && self.is_failover
     }
 
@@ -66,7 +66,7 @@ impl Takeover {
 
     /// Merges this takeover with the next takeover. The result keeps whichever overlap ends later.
     #[must_use]
-    pub fn followed_by(self, next: Self) -> Self {
+    pub(crate) fn followed_by(self, next: Self) -> Self {
         Self {
             at: self.at.max(next.at),
             overlap_ends: self.overlap_ends.max(next.overlap_ends),
@@ -79,7 +79,7 @@ impl Takeover {
 /// A master's last grant or extension of one lock that counted as a vote. The default value stands
 /// for no grant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Grant {
+pub(crate) struct Grant {
     /// When the master's yes arrived.
     pub(super) arrived: Moment,
     /// The deadline of the lease that the master agreed to.
@@ -104,7 +104,7 @@ impl Grant {
     /// new server after all. The key is then reclaimed needlessly, once, from a server that votes
     /// anyway. To mistake an old primary's grant for the new server's would be worse: the key would
     /// never reach the new server.
-    pub fn acquired(lease: Lease, arrived: Moment, takeover: Takeover) -> Self {
+    pub(crate) fn acquired(lease: Lease, arrived: Moment, takeover: Takeover) -> Self {
         let arrived = if arrived <= takeover.overlap_ends {
             arrived.min(takeover.at)
         } else {
@@ -120,7 +120,7 @@ impl Grant {
 
     /// Records a yes that counted as a vote. `lease` is the lease that the vote's round wins if a
     /// quorum agrees.
-    pub fn record(&mut self, lease: Lease, arrived: Moment) {
+    pub(crate) fn record(&mut self, lease: Lease, arrived: Moment) {
         self.arrived = self.arrived.max(arrived);
         self.ends = self.ends.max(lease.deadline());
     }
@@ -136,7 +136,7 @@ impl Grant {
     }
 
     /// Records that the master wrote the key with `margin` of extra TTL beyond this lease (S22).
-    pub fn record_margin(&mut self, lease: Lease, margin: Duration, drift: Drift) {
+    pub(crate) fn record_margin(&mut self, lease: Lease, margin: Duration, drift: Drift) {
         let drift = Ttl::new(margin).map_or(margin, |margin| drift.of(margin));
         self.key_expires = self
             .key_expires
@@ -146,20 +146,25 @@ impl Grant {
     /// Whether the holder may put the key back: a previous server made this grant, and the grant
     /// has not ended. A missing key is then not a loss. If the key is missing from the same server
     /// that granted the lock, the key was deleted, and is never put back.
-    pub fn allows_reclaim(self, takeover: Takeover, now: Moment) -> bool {
+    pub(crate) fn allows_reclaim(self, takeover: Takeover, now: Moment) -> bool {
         self.arrived <= takeover.at && now < self.ends
     }
 
     /// Whether it is harmless that a command sent at `asked` found no key: the holder may still put
     /// the key back, or has done so after `asked`.
-    pub fn excuses_missing_key(self, takeover: Takeover, asked: Moment, now: Moment) -> bool {
+    pub(crate) fn excuses_missing_key(
+        self,
+        takeover: Takeover,
+        asked: Moment,
+        now: Moment,
+    ) -> bool {
         self.allows_reclaim(takeover, now) || asked < self.arrived
     }
 
     /// Whether a yes to an extension counts although the master is in quarantine: the yes must
     /// arrive before this grant ends, and the key on the previous server must last for as long as
     /// that server may grant locks.
-    pub fn counts_in_quarantine(self, takeover: Takeover, arrived: Moment) -> bool {
+    pub(crate) fn counts_in_quarantine(self, takeover: Takeover, arrived: Moment) -> bool {
         let blocks_until = if takeover.previous_at <= self.key_server_at {
             self.ends.max(self.key_expires)
         } else {

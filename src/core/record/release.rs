@@ -22,14 +22,14 @@ use crate::core::{MasterSet, Moment, Quorum, ReleaseVerdict, Ttl};
 /// A release that is sent to all masters, and their replies so far. It outlives the [`LockRecord`]
 /// that it is made from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct PendingRelease {
+pub(crate) struct PendingRelease {
     /// What is left of the minimum hold, if anything. The release then gives the key this TTL
     /// instead of deleting it.
-    pub keep_for: Option<Ttl>,
+    pub(crate) keep_for: Option<Ttl>,
     /// The longest TTL that was written to the key, not counting the failover margin.
-    pub key_life: Ttl,
+    pub(crate) key_life: Ttl,
     /// The masters that have the key, or may yet get it.
-    pub may_have_key: MasterSet,
+    pub(crate) may_have_key: MasterSet,
     /// The connections over which this release is sent.
     via: Via,
     /// For each set of connections, indexed by [`Via`]: the masters that a `SET` may reach over it.
@@ -44,17 +44,17 @@ pub struct PendingRelease {
 
 /// The masters on which each set of connections must retry a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retries {
+pub(crate) struct Retries {
     /// The masters to retry over the connections of the request. If the caller's runtime ends, the
     /// library's thread kills those connections on the server, and takes the retries over.
-    pub own: MasterSet,
+    pub(crate) own: MasterSet,
     /// The masters to retry over the connections of the library's thread.
-    pub background: MasterSet,
+    pub(crate) background: MasterSet,
 }
 
 /// The result of a release, as it is reported to the lock's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ReleaseOutcome {
+pub(crate) enum ReleaseOutcome {
     /// A quorum is free of the token.
     Released,
     /// The lease was over before the release.
@@ -68,14 +68,14 @@ pub enum ReleaseOutcome {
 impl LockRecord {
     /// Records that the owner releases the lock, and returns the release to send over `via`. No
     /// command but another release may follow (S12).
-    pub fn release(&mut self, via: Via, now: Moment) -> PendingRelease {
+    pub(crate) fn release(&mut self, via: Via, now: Moment) -> PendingRelease {
         self.set_phase(LockPhase::Released);
         self.pending_release(via, now)
     }
 
     /// Records that the lock is lost, and returns the release of its remaining keys. `None` if the
     /// lock is no longer active.
-    pub fn release_lost(&mut self, via: Via, now: Moment) -> Option<PendingRelease> {
+    pub(crate) fn release_lost(&mut self, via: Via, now: Moment) -> Option<PendingRelease> {
         self.is_active().then(|| {
             self.set_phase(LockPhase::Lost);
             self.pending_release(via, now)
@@ -97,7 +97,7 @@ impl LockRecord {
 
     /// Decides what to tell the owner about a release that was sent at `asked`. `was_valid` says
     /// whether the lease was still valid then.
-    pub fn release_outcome(
+    pub(crate) fn release_outcome(
         &self,
         view: &impl MastersView,
         (asked, now): (Moment, Moment),
@@ -137,7 +137,7 @@ impl LockRecord {
     /// Like [`release_outcome`](Self::release_outcome), given when each master's reply `arrived`. If
     /// a master says only after the lease that it lacks the key, the key may have expired while the
     /// release was on its way. So that reply counts as none.
-    pub fn timed_release_outcome(
+    pub(crate) fn timed_release_outcome(
         &self,
         view: &impl MastersView,
         (asked, arrived): (Moment, impl Fn(usize) -> Option<Moment>),
@@ -180,7 +180,7 @@ impl LockRecord {
 impl PendingRelease {
     /// The release of a value that has no record, such as a ticket. `masters` are those that may
     /// have the value, or may yet get it.
-    pub fn of_value(masters: MasterSet, key_life: Ttl) -> Self {
+    pub(crate) fn of_value(masters: MasterSet, key_life: Ttl) -> Self {
         Self {
             keep_for: None,
             key_life,
@@ -194,7 +194,7 @@ impl PendingRelease {
     }
 
     /// Records all masters that have removed the key so far, and all that did not have it.
-    pub fn record_replies(&mut self, removed: MasterSet, missing: MasterSet) {
+    pub(crate) fn record_replies(&mut self, removed: MasterSet, missing: MasterSet) {
         self.replied = self.replied.union(removed).union(missing);
         self.missing = self.missing.union(missing);
         self.assert_consistent();
@@ -202,25 +202,25 @@ impl PendingRelease {
 
     /// Records that these connections broke. Returns those that did so for the first time: if the
     /// verdict needs such a master, the release is sent again on its next connection.
-    pub fn record_broken(&mut self, masters: MasterSet) -> MasterSet {
+    pub(crate) fn record_broken(&mut self, masters: MasterSet) -> MasterSet {
         let first = masters.without(self.broken);
         self.broken = self.broken.union(masters);
         first
     }
 
     /// Whether a quorum is known to be free of the token (P4).
-    pub fn has_freed(&self, quorum: Quorum) -> bool {
+    pub(crate) fn has_freed(&self, quorum: Quorum) -> bool {
         !quorum.is_blocked_by(self.unconfirmed().len())
     }
 
     /// The masters that may have the key and have not replied.
-    pub fn unconfirmed(&self) -> MasterSet {
+    pub(crate) fn unconfirmed(&self) -> MasterSet {
         self.may_have_key.without(self.replied)
     }
 
     /// Where the release must be retried, once the round has stopped waiting for replies (rules 1
     /// and 2 above).
-    pub fn retries(&self) -> Retries {
+    pub(crate) fn retries(&self) -> Retries {
         let own = self.may_be_set_via[Via::Own as usize];
         Retries {
             own: match self.via {
@@ -233,7 +233,7 @@ impl PendingRelease {
 
     /// Records that this is the release of a read lock. A share that is kept still has its token, so
     /// an extension on its way acts like a repair (rule 3 above).
-    pub fn record_shared(&mut self) {
+    pub(crate) fn record_shared(&mut self) {
         if self.keep_for.is_some() {
             self.may_be_set_via[Via::Background as usize] = self.may_have_key;
         }
@@ -242,7 +242,7 @@ impl PendingRelease {
     /// A second release, for the background connections, if they have sent a repair (rule 3 above).
     /// Send it only after the wait for this release's replies. Otherwise it could delete the key
     /// first, and the lock would seem to have been lost.
-    pub fn follow_up(&self) -> Option<Self> {
+    pub(crate) fn follow_up(&self) -> Option<Self> {
         let repaired = self.may_be_set_via[Via::Background as usize];
         (self.via == Via::Own && !repaired.is_empty()).then(|| Self {
             keep_for: self.keep_for,
@@ -254,7 +254,7 @@ impl PendingRelease {
 
 impl Retries {
     /// The masters with any retry.
-    pub fn all(self) -> MasterSet {
+    pub(crate) fn all(self) -> MasterSet {
         self.own.union(self.background)
     }
 }

@@ -11,7 +11,7 @@ use crate::core::{Lease, Moment, Vote};
 
 /// What an extension sends to one master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ExtendStep {
+pub(crate) enum ExtendStep {
     /// Extend the key if it has the token.
     Extend,
     /// Set the key if it is free, and then extend it.
@@ -20,7 +20,7 @@ pub enum ExtendStep {
 
 /// What one master answered to an [`ExtendStep`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ExtendReply {
+pub(crate) enum ExtendReply {
     /// The key has the token, and the new TTL.
     Extended,
     /// The key was extended by a master that was in quarantine when it was asked.
@@ -36,7 +36,7 @@ pub enum ExtendReply {
 impl Grant {
     /// What to send to the master of this grant. The grant stands until it ends, or another server
     /// takes over.
-    pub fn step(self, takeover: Option<Takeover>, now: Moment) -> ExtendStep {
+    pub(crate) fn step(self, takeover: Option<Takeover>, now: Moment) -> ExtendStep {
         if now < self.ends && !self.is_of_previous_server(takeover) {
             ExtendStep::Extend
         } else {
@@ -46,7 +46,7 @@ impl Grant {
 
     /// Turns the reply to an extension into a vote, and updates this grant if that is a yes. The
     /// round began at `asked`, and wins `lease` if a quorum says yes.
-    pub fn count(
+    pub(crate) fn count(
         &mut self,
         reply: ExtendReply,
         takeover: Option<Takeover>,
@@ -77,7 +77,7 @@ impl Grant {
 
     /// Whether it is harmless that a command sent at `asked` found no key. It is if the server was
     /// replaced and the holder may put the key back, or if the key was set after `asked`.
-    pub fn is_excused(self, takeover: Option<Takeover>, asked: Moment, now: Moment) -> bool {
+    pub(crate) fn is_excused(self, takeover: Option<Takeover>, asked: Moment, now: Moment) -> bool {
         takeover.map_or(asked < self.arrived, |takeover| {
             self.excuses_missing_key(takeover, asked, now)
         })
@@ -86,7 +86,7 @@ impl Grant {
     /// Drops this grant, so that the next extension sets the key again. Call it when the master
     /// voted no in a round that a quorum confirmed. A grant that arrived after that round began, at
     /// `asked`, is kept.
-    pub fn forget(&mut self, asked: Moment) {
+    pub(crate) fn forget(&mut self, asked: Moment) {
         if self.arrived <= asked {
             *self = Self::default();
         }

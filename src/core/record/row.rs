@@ -7,7 +7,7 @@ use crate::core::{Drift, Lease, Moment};
 
 /// What became of the request for the lock (the *take*) on one master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TakeStatus {
+pub(crate) enum TakeStatus {
     /// There is no reply, so the key may be set at any later time (S5).
     Unanswered,
     /// The connection broke before the reply, so the key may be set at any later time too.
@@ -111,7 +111,11 @@ impl MasterRow {
 impl LockRecord {
     /// Returns the master's last grant that counted as a vote, and when its current server took
     /// over. Comparing the two shows whether that server made the grant.
-    pub fn grant(&self, view: &impl MastersView, master: usize) -> (Grant, Option<Takeover>) {
+    pub(crate) fn grant(
+        &self,
+        view: &impl MastersView,
+        master: usize,
+    ) -> (Grant, Option<Takeover>) {
         let takeover = view.takeover(master);
         let grant = self.rows[master].grant(self.first_lease, takeover, view.drift());
         (grant, takeover)
@@ -119,7 +123,7 @@ impl LockRecord {
 
     /// Replaces a master's grant. A reply to the original request that arrives later won't
     /// overwrite it.
-    pub fn set_grant(&mut self, master: usize, grant: Grant) {
+    pub(crate) fn set_grant(&mut self, master: usize, grant: Grant) {
         self.rows[master].grant = LastGrant::FromExtension(grant);
     }
 }

@@ -2,18 +2,18 @@ use super::{Operation, Round};
 use crate::core::{Lease, Moment, Quorum, Tally, Terms};
 
 /// One attempt to take a lock.
-pub type AcquireRound = Round<Acquire>;
+pub(crate) type AcquireRound = Round<Acquire>;
 
 /// The operation that acquires a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Acquire {
+pub(crate) struct Acquire {
     pub(super) terms: Terms,
     pub(super) started: Moment,
 }
 
 /// The result of an attempt, given the votes so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AcquireVerdict {
+pub(crate) enum AcquireVerdict {
     /// Nothing is certain yet.
     Pending,
     /// A quorum granted the lock in time. The lock is held until this lease ends.
@@ -29,7 +29,7 @@ impl AcquireVerdict {
     /// # Errors
     ///
     /// Why the attempt was lost. An undecided round counts as [`Refusal::NoQuorum`].
-    pub const fn outcome(self) -> Result<Lease, Refusal> {
+    pub(crate) const fn outcome(self) -> Result<Lease, Refusal> {
         match self {
             AcquireVerdict::Won(lease) => Ok(lease),
             AcquireVerdict::Lost(refusal) => Err(refusal),
@@ -40,7 +40,7 @@ impl AcquireVerdict {
 
 /// Why an attempt was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// Enough masters could be reached, but other clients hold the lock on too many masters.
     Taken,
     /// So many masters have no vote that no quorum is left.
@@ -52,7 +52,7 @@ pub enum Refusal {
 impl AcquireRound {
     /// A round that began at `started`: a time that was read *before* the round's first command was
     /// sent.
-    pub const fn new(quorum: Quorum, terms: Terms, started: Moment) -> Self {
+    pub(crate) const fn new(quorum: Quorum, terms: Terms, started: Moment) -> Self {
         Self::begin(quorum, Acquire { terms, started })
     }
 }

@@ -2,11 +2,11 @@ use super::{Operation, Round};
 use crate::core::{Lease, Moment, Quorum, Tally, Terms};
 
 /// One attempt to extend a lock that is held.
-pub type ExtendRound = Round<Extend>;
+pub(crate) type ExtendRound = Round<Extend>;
 
 /// The operation that extends a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Extend {
+pub(crate) struct Extend {
     pub(in crate::core) terms: Terms,
     pub(in crate::core) started: Moment,
     pub(in crate::core) old: Lease,
@@ -14,7 +14,7 @@ pub struct Extend {
 
 /// The result of an extension, given the votes so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExtendVerdict {
+pub(crate) enum ExtendVerdict {
     /// Nothing is certain yet.
     Pending,
     /// A quorum still had the token: the lock is held for the new lease.
@@ -28,7 +28,7 @@ pub enum ExtendVerdict {
 
 /// Why a lease was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeaseLoss {
+pub(crate) enum LeaseLoss {
     /// So many masters no longer have the token that no quorum is left.
     Gone,
     /// The lease's deadline passed before the extension was decided.
@@ -38,7 +38,7 @@ pub enum LeaseLoss {
 impl ExtendRound {
     /// A round that extends the lease `old`. Read the time `started` before sending the round's
     /// first command. A vote is yes if the master's key still had the token.
-    pub const fn new(quorum: Quorum, terms: Terms, started: Moment, old: Lease) -> Self {
+    pub(crate) const fn new(quorum: Quorum, terms: Terms, started: Moment, old: Lease) -> Self {
         let extend = Extend {
             terms,
             started,

@@ -1,4 +1,5 @@
-use super::{Acquire, AcquireVerdict, Operation, Round};
+use super::acquire::Acquire;
+use super::{AcquireVerdict, Operation, Round};
 use crate::core::{Moment, Quorum, Tally, Terms, Vote};
 
 /// The second phase of a fenced acquisition: a quorum must store the fencing token before the lock
@@ -13,12 +14,12 @@ use crate::core::{Moment, Quorum, Tally, Terms, Vote};
 /// so votes no. Even two simultaneous holders, as after a clock jump, therefore never share a
 /// token: on a master in both quorums, one holder was granted the lock after the other holder's
 /// token was stored.
-pub type FenceRound = Round<Fence>;
+pub(crate) type FenceRound = Round<Fence>;
 
 /// The operation that stores a fencing token on a quorum. A master votes yes if it still has the
 /// lock, and its counter equals the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fence {
+pub(crate) struct Fence {
     token: u64,
     acquire: Acquire,
 }
@@ -34,7 +35,7 @@ impl FenceRound {
     /// # Panics
     ///
     /// If there is no such master.
-    pub fn new(
+    pub(crate) fn new(
         quorum: Quorum,
         terms: Terms,
         started: Moment,
@@ -53,7 +54,7 @@ impl FenceRound {
     }
 
     /// The fencing token, which is not to be used before the round is won.
-    pub const fn token(&self) -> u64 {
+    pub(crate) const fn token(&self) -> u64 {
         self.operation.token
     }
 }

@@ -7,16 +7,16 @@ mod fence;
 mod release;
 mod tie;
 
-pub use acquire::{Acquire, AcquireRound, AcquireVerdict, Refusal};
-pub use extend::{Extend, ExtendRound, ExtendVerdict, LeaseLoss};
-pub use fence::{Fence, FenceRound};
-pub use release::{Release, ReleaseRound, ReleaseVerdict};
-pub use tie::TieReply;
+pub(crate) use acquire::{AcquireRound, AcquireVerdict, Refusal};
+pub(crate) use extend::{ExtendRound, ExtendVerdict, LeaseLoss};
+pub(crate) use fence::FenceRound;
+pub(crate) use release::{ReleaseRound, ReleaseVerdict};
+pub(crate) use tie::TieReply;
 
 use super::{Moment, Quorum, Tally, Vote};
 
 /// What a round asks of the masters, and how their votes are judged.
-pub trait Operation {
+pub(crate) trait Operation {
     /// The result of the round, given the votes so far.
     type Verdict: Copy + PartialEq;
 
@@ -29,7 +29,7 @@ pub trait Operation {
 
 /// One operation that is sent to all masters, from the first vote to the verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Round<O: Operation> {
+pub(crate) struct Round<O: Operation> {
     pub(super) operation: O,
     tally: Tally,
     verdict: O::Verdict,
@@ -54,29 +54,29 @@ impl<O: Operation> Round<O> {
     /// # Panics
     ///
     /// If there is no such master.
-    pub fn vote(&mut self, master: usize, vote: Vote, now: Moment) -> O::Verdict {
+    pub(crate) fn vote(&mut self, master: usize, vote: Vote, now: Moment) -> O::Verdict {
         self.tally.count(master, vote);
         self.decide(now)
     }
 
     /// Ends the round: masters that have not answered have no vote.
-    pub fn close(&mut self, now: Moment) -> O::Verdict {
+    pub(crate) fn close(&mut self, now: Moment) -> O::Verdict {
         self.tally.close();
         self.decide(now)
     }
 
     /// The verdict so far.
-    pub const fn verdict(&self) -> O::Verdict {
+    pub(crate) const fn verdict(&self) -> O::Verdict {
         self.verdict
     }
 
     /// Whether there is a verdict.
-    pub fn is_decided(&self) -> bool {
+    pub(crate) fn is_decided(&self) -> bool {
         self.verdict != O::PENDING
     }
 
     /// The votes so far, including those that arrived after the verdict.
-    pub const fn tally(&self) -> &Tally {
+    pub(crate) const fn tally(&self) -> &Tally {
         &self.tally
     }
 

@@ -2,16 +2,16 @@ use super::{Operation, Round};
 use crate::core::{Moment, Quorum, Tally};
 
 /// The release of a lock on all masters.
-pub type ReleaseRound = Round<Release>;
+pub(crate) type ReleaseRound = Round<Release>;
 
 /// The operation that releases a lock. A vote is yes if the token was removed, and no if the token
 /// was not there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Release;
+pub(crate) struct Release;
 
 /// The result of a release, given the votes so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReleaseVerdict {
+pub(crate) enum ReleaseVerdict {
     /// Nothing is certain yet.
     Pending,
     /// So many masters don't have the token any more that other clients can acquire the lock, and
@@ -26,7 +26,7 @@ pub enum ReleaseVerdict {
 
 impl ReleaseRound {
     /// A round without votes.
-    pub const fn new(quorum: Quorum) -> Self {
+    pub(crate) const fn new(quorum: Quorum) -> Self {
         Self::begin(quorum, Release)
     }
 }

@@ -6,7 +6,7 @@ use crate::core::{MasterSet, Vote};
 
 /// What an attempt knows of one master when the attempt breaks a tie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TieReply {
+pub(crate) enum TieReply {
     /// The master's reply may still arrive.
     Awaited,
     /// The master was not sent the command, because of an outage.
@@ -27,10 +27,9 @@ impl TieReply {
 }
 
 /// Public only for the model checker.
-#[doc(hidden)]
 impl AcquireRound {
     /// Whether the round was refused in a way that asking again may change.
-    pub fn may_be_tied(&self) -> bool {
+    pub(crate) fn may_be_tied(&self) -> bool {
         self.verdict == AcquireVerdict::Lost(Refusal::Taken)
     }
 
@@ -40,7 +39,7 @@ impl AcquireRound {
     /// replies that arrive late. The round keeps its start, because the oldest of those grants may
     /// expire one TTL after that (S2).
     #[must_use]
-    pub fn reopen(&mut self, reply: impl Fn(usize) -> TieReply) -> MasterSet {
+    pub(crate) fn reopen(&mut self, reply: impl Fn(usize) -> TieReply) -> MasterSet {
         let quorum = self.tally.quorum();
         *self = Self::begin(quorum, self.operation);
         MasterSet::of(quorum.masters(), |master| reply(master).is_asked_again())

@@ -28,7 +28,7 @@ fn a_url_has_at_most_64_kibibytes_and_no_error_quotes_much_of_it() {
     for (url, cause) in [
         (with_length(65_537), "65537 bytes, and may have 65536"),
         ("h".repeat(10_000_000), "may have 65536"),
-        ("h".repeat(60_000), "no scheme"),
+        ("h".repeat(60_000), "did not parse"),
     ] {
         let error = refused(builder(&url)).to_string();
         assert!(error.len() < 500, "{} bytes", error.len());

@@ -106,8 +106,8 @@ fn a_url_that_would_be_misread_is_refused_with_the_remedy() {
         ("redis://a:1,b:2", "one host"),
         ("redis://a\nb", "one host"),
         ("redis://${HOST}:6379", "variable"),
-        ("\"redis://h\"", "quotes"),
-        ("redis+sentinel://h", "`sentinel`"),
+        ("\"redis://h\"", "only the URL"),
+        ("redis+sentinel://h", "redis://:password@host"),
         ("redis://a,,redis://c", "empty"),
         (",redis://b", "empty"),
     ] {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::core::{Age, History, Identity, Overlaps, Sighting, Vote};
+use crate::core::{Age, History, Identity, Overlaps, Sighting, Vote};
 
 use super::driver::ballot::{NOW, millis, ticks};
 use super::event::Event;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use redquorum::core::Lease;
+use crate::core::Lease;
 use stateright::{Model, Property};
 
 use super::driver::ballot::Ballot;

@@ -7,9 +7,10 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use redquorum::core::{
-    Age, ExtendReply, ExtendStep, Grant, History, Identity, Lease, Moment, Overlaps, Quarantine,
-    Sighting, Takeover, Term,
+use crate::core::record::ExtendStep;
+use crate::core::{
+    Age, ExtendReply, Grant, History, Identity, Lease, Moment, Overlaps, Quarantine, Sighting,
+    Takeover, Term,
 };
 
 use super::{NOW, ago, count_down, drift, terms, ticks};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redquorum::core::{Age, History, Identity, Overlaps, Quarantine, Sighting};
+use crate::core::{Age, History, Identity, Overlaps, Quarantine, Sighting};
 use stateright::{Model, Property};
 
 use super::{Explore, NOW, count_down, terms, ticks};

@@ -7,7 +7,7 @@
 //! There is one holder, and tokens increase, if masters change one at a time and the counters are
 //! refreshed in between.
 
-use redquorum::core::{AcquireVerdict, FenceRound, Quorum, Vote};
+use crate::core::{AcquireVerdict, FenceRound, Quorum, Vote};
 use stateright::{Model, Property};
 
 use super::{Explore, NOW, terms};

@@ -19,7 +19,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::Duration;
 
-use redquorum::core::{Drift, Lease, Moment, Terms, Ttl};
+use crate::core::{Drift, Lease, Moment, Terms, Ttl};
 use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::budget;

@@ -9,7 +9,7 @@
 //! Only one guard may be valid, and nobody may hold the lock between holder and resumer. A ticket
 //! is resumed once, unless a quorum forgets that.
 
-use redquorum::core::{AcquireRound, Age, Quarantine, Quorum, TicketCopies, Vote};
+use crate::core::{AcquireRound, Age, Quarantine, Quorum, TicketCopies, Vote};
 use stateright::{Model, Property};
 
 use super::{Explore, NOW, ago, count_down, left, terms, ticks};

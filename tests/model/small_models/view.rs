@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use redquorum::core::record::MastersView;
-use redquorum::core::{Drift, Quarantine, Quorum, Takeover};
+use crate::core::record::MastersView;
+use crate::core::{Drift, Quarantine, Quorum, Takeover};
 
 use super::drift;
 

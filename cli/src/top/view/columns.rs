@@ -1,21 +1,16 @@
 //! Lays out the table's columns. On a narrow screen, columns are dropped and cells are shortened.
 
 use redquorum::HolderState;
-use unicode_width::UnicodeWidthStr;
 
 use crate::locks::process;
 use crate::name::Name;
 use crate::output::escape;
+use crate::table::{self, Column, GAP, WIDEST_PADDING};
 use crate::top::history::Row;
 use crate::top::text::{shorten, time};
 
-const GAP: &str = "  ";
-
 /// Columns are dropped before a name is cut to less than this.
 const MIN_NAME_WIDTH: usize = 18;
-
-/// Limits the padding in plain output, so that one long name does not widen every row.
-const WIDEST_PADDING: usize = 60;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Field {
@@ -93,34 +88,13 @@ fn holders(row: &Row) -> Option<String> {
     Some(text)
 }
 
-struct Column {
-    field: Field,
-    /// The title comes first.
-    cells: Vec<String>,
-    width: usize,
-}
-
-impl Column {
-    fn new(field: Field, title: &str, rows: &[&Row]) -> Self {
-        let cell = |row: &&Row| field.cell(row).unwrap_or_else(|| "-".to_owned());
-        let mut cells = vec![title.to_owned()];
-        cells.extend(rows.iter().map(cell));
-        let width = cells.iter().map(|cell| cell.width()).fold(0, usize::max);
-        Self {
-            field,
-            cells,
-            width,
-        }
-    }
-
-    fn padded(&self, line: usize) -> String {
-        let cell = &self.cells[line];
-        let padding = " ".repeat(self.width.saturating_sub(cell.width()));
-        if self.field.is_number() {
-            format!("{padding}{cell}")
-        } else {
-            format!("{cell}{padding}")
-        }
+fn column(field: Field, title: &str, rows: &[&Row]) -> Column {
+    let cell = |row: &&Row| field.cell(row).unwrap_or_else(|| "-".to_owned());
+    let mut cells = vec![title.to_owned()];
+    cells.extend(rows.iter().map(cell));
+    Column {
+        cells,
+        is_right_aligned: field.is_number(),
     }
 }
 
@@ -129,39 +103,32 @@ pub fn lay_out(rows: &[&Row], width: Option<usize>) -> Vec<String> {
     if rows.is_empty() {
         return Vec::new();
     }
-    let mut columns = Vec::from(TITLES.map(|(field, title)| Column::new(field, title, rows)));
+    let columns = TITLES.map(|(field, title)| (field, column(field, title, rows)));
     match width {
-        Some(width) => fit(&mut columns, width),
-        None => {
-            for column in &mut columns {
-                column.width = column.width.min(WIDEST_PADDING);
-            }
-        }
+        Some(width) => table::lines(&fit(columns.into(), width), width),
+        None => table::lines(&columns.map(|(_, column)| column), WIDEST_PADDING),
     }
-    let line = |number| {
-        let cells: Vec<_> = columns.iter().map(|column| column.padded(number)).collect();
-        cells.join(GAP).trim_end().to_owned()
-    };
-    (0..=rows.len()).map(line).collect()
 }
 
-fn fit(columns: &mut Vec<Column>, width: usize) {
-    for field in DROP_ORDER {
-        if total_width(columns, MIN_NAME_WIDTH) > width {
-            columns.retain(|column| column.field != field);
+fn fit(mut columns: Vec<(Field, Column)>, width: usize) -> Vec<Column> {
+    let widths = |columns: &[(Field, Column)]| -> Vec<usize> {
+        columns.iter().map(|(_, column)| column.width()).collect()
+    };
+    for dropped in DROP_ORDER {
+        if total_width(&widths(&columns), MIN_NAME_WIDTH) > width {
+            columns.retain(|(field, _)| *field != dropped);
         }
     }
-    let widest = (1..=width).rfind(|widest| total_width(columns, *widest) <= width);
-    for column in columns {
-        column.width = column.width.min(widest.unwrap_or(1));
-        for cell in &mut column.cells {
-            *cell = shorten(cell, column.width);
-        }
+    let widths = widths(&columns);
+    let widest = (1..=width).rfind(|widest| total_width(&widths, *widest) <= width);
+    for cell in columns.iter_mut().flat_map(|(_, column)| &mut column.cells) {
+        *cell = shorten(cell, widest.unwrap_or(1));
     }
+    columns.into_iter().map(|(_, column)| column).collect()
 }
 
 /// The width of the table if no column is wider than `widest`.
-fn total_width(columns: &[Column], widest: usize) -> usize {
-    let cells: usize = columns.iter().map(|column| column.width.min(widest)).sum();
-    cells + GAP.len() * (columns.len() - 1)
+fn total_width(widths: &[usize], widest: usize) -> usize {
+    let cells: usize = widths.iter().map(|width| widest.min(*width)).sum();
+    cells + GAP.len() * (widths.len() - 1)
 }

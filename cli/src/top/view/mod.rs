@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::time::Duration;
 
+use redquorum::text::Rounded;
 use redquorum::{AdminError, MasterStates};
 use tokio::time::Instant;
 
@@ -183,9 +184,9 @@ impl Dashboard {
             (None, Some(fault)) => format!("unknown; {fault}"),
             (Some(table), Some(fault)) => format!("STALE, sampled {} ago; {fault}", age(table)),
             (Some(table), None) => {
-                let period = table.period.as_secs_f64();
+                let period = Rounded(table.period);
                 format!(
-                    "{}; sampled {} ago, every {period:.1}s{}{}",
+                    "{}; sampled {} ago, every {period}{}{}",
                     self.counts(),
                     age(table),
                     slow_masters(table),

@@ -51,12 +51,12 @@ fn similar_rows_hide_neither_another_holder_nor_another_state() {
     assert_eq!(
         screen(&view(rows), 90, 8)[1..],
         [
-            "locks: 999 long, 1 hot; sampled 12s ago, every 1.0s",
-            "state  lock     holder     age  changes  waiters  extended  left  kind       process",
-            "long   shard:0  indexer  1m05s        0        2    1s ago    9s  exclusive  -",
-            "long   shard:1  indexer  1m05s        0        2    1s ago    9s  exclusive  -",
-            "long   hung     web-2    1m05s        0        2    1s ago    9s  exclusive  -",
-            "hot    stock    web-1    1m05s        0        2    1s ago    9s  exclusive  -",
+            "locks: 999 long, 1 hot; sampled 12 s ago, every 1 s",
+            "state  lock     holder    age  changes  waiters  extended  left  kind       process",
+            "long   shard:0  indexer  65 s        0        2   1 s ago   9 s  exclusive  -",
+            "long   shard:1  indexer  65 s        0        2   1 s ago   9 s  exclusive  -",
+            "long   hung     web-2    65 s        0        2   1 s ago   9 s  exclusive  -",
+            "hot    stock    web-1    65 s        0        2   1 s ago   9 s  exclusive  -",
             "not shown: 996 long",
         ]
     );
@@ -84,8 +84,8 @@ fn long_names_leave_room_for_the_lease_in_80_columns() {
         hold.since_extension = Some(hold.age);
         let lines = screen(&view(vec![row]), 80, 8);
         let time = time(Duration::from_secs(seconds));
-        let cells = Vec::from_iter(lines[3].split_whitespace());
-        assert!(cells.ends_with(&[&time, "ago", &time]), "{lines:#?}");
+        let cells = Vec::from_iter(lines[3].split_whitespace()).join(" ");
+        assert!(cells.ends_with(&format!("{time} ago {time}")), "{lines:#?}");
     }
 }
 
@@ -113,8 +113,8 @@ fn names_are_text_and_wide_ones_line_up() {
     assert_eq!(
         screen(&view, 40, 5)[3..],
         [
-            r"held   注文         東京         1m05s",
-            r"held   \xff\x1b[2J  a\n\u{202e}  1m05s",
+            r"held   注文         東京         65 s",
+            r"held   \xff\x1b[2J  a\n\u{202e}  65 s",
         ]
     );
 }
@@ -124,18 +124,15 @@ fn stale_rows_stay_on_the_screen_and_are_not_printed_again() {
     let mut view = view(vec![row(LockStatus::Stuck, "a", "web-2")]);
     view.fault = Some("no answer".to_owned());
     let lines = screen(&view, 80, 24);
-    assert_eq!(lines[1], "locks: STALE, sampled 12s ago; no answer");
+    assert_eq!(lines[1], "locks: STALE, sampled 12 s ago; no answer");
     assert!(lines[4].contains("web-2"));
     assert!(!view.plain(Instant::now()).contains("web-2"));
 }
 
 #[test]
-fn times_are_rounded_down_to_two_units() {
-    let times = [59, 60, 3_599, 3_600, 86_399, 90_000].map(Duration::from_secs);
-    assert_eq!(
-        times.map(time),
-        ["59s", "1m00s", "59m59s", "1h00m", "23h59m", "1d01h"]
-    );
+fn times_are_rounded_down_to_seconds() {
+    let times = [999, 1_999, 59_999].map(Duration::from_millis);
+    assert_eq!(times.map(time), ["0 s", "1 s", "59 s"]);
 }
 
 proptest! {

@@ -152,7 +152,10 @@ async fn an_error_names_the_variable_and_no_password() {
     let service = service_command();
     for (variables, expected) in [
         ("REDQUORUM_CONFIG=", "REDQUORUM_MASTERS: no masters"),
-        ("", "REDQUORUM_CONFIG: config.toml: line 1, `password`"),
+        (
+            "",
+            "REDQUORUM_CONFIG: config.toml: line 1, column 1, `password`",
+        ),
         (
             "REDQUORUM_CONFIG=odd.toml",
             "REDQUORUM_CONFIG: the key prefix",

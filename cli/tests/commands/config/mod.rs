@@ -86,23 +86,29 @@ async fn an_error_in_the_file_names_line_and_setting_but_no_value() {
     for (line, expected) in [
         (
             "max-hold = 30",
-            ", `max-hold`: expected a duration with a unit",
+            "12, `max-hold`: expected a duration with a unit",
         ),
-        ("ttl = '5M'", ", `ttl`: the unit M is ambiguous"),
-        ("ttl\u{a0}= '5s'", ", `ttl`: use a plain space"),
-        ("owner = “hunter2”", ", `owner`: use a straight quote"),
-        ("```toml", ": remove the Markdown code fence"),
-        ("quorum = 'hunter2'", ", `quorum`: expected a"),
-        ("password = 'hunter2'", ", `password`: unknown field"),
-        ("masters = redis://:hunter2@a", ", `masters`: "),
-        ("sentinel = 'redis://:hunter2@a'", ", `sentinel`: expected"),
-        ("'redis://:hunter2@a' = 1", ": unknown field"),
-        ("hunter==", ": "),
+        ("ttl = '5M'", "7, `ttl`: the unit M is ambiguous"),
+        ("ttl\u{a0}= '5s'", "4, `ttl`: invalid unquoted key"),
+        (
+            "owner = “hunter2”",
+            "9, `owner`: string values must be quoted",
+        ),
+        ("```toml", "8: key with no value"),
+        ("quorum = 'hunter2'", "10, `quorum`: expected a"),
+        ("password = 'hunter2'", "1, `password`: unknown field"),
+        ("masters = redis://:hunter2@a", "11, `masters`: "),
+        (
+            "sentinel = 'redis://:hunter2@a'",
+            "12, `sentinel`: expected",
+        ),
+        ("'redis://:hunter2@a' = 1", "1: unknown field"),
+        ("hunter==", "8: "),
     ] {
         host.write("config.toml", format!("# settings\n{line}\n"));
         host.run("redquorum status")
             .await
-            .gave(65, &format!("config.toml: line 2{expected}"))
+            .gave(65, &format!("config.toml: line 2, column {expected}"))
             .without("hunter");
     }
 }
@@ -162,11 +168,11 @@ async fn masters_beside_a_sentinel_group_are_pointed_out() {
 }
 
 #[tokio::test]
-async fn a_setting_in_both_spellings_is_blamed_on_its_second_line() {
+async fn a_setting_in_both_spellings_is_refused() {
     let host = Host::with_config("ttl = '1s'\nmax_ttl = '5s'\n\nmax-ttl = '6s'");
     host.run("redquorum status")
         .await
-        .gave(65, "line 4, `max-ttl`: duplicate");
+        .gave(65, "duplicate field `max-ttl`");
 }
 
 #[tokio::test]
@@ -191,4 +197,37 @@ async fn the_sample_of_the_manual_works_as_typed() {
     host.write("config.toml", sample);
     let ran = host.run("redquorum run a -- echo hello").await;
     assert_eq!(ran.gave(0, "").out, "hello\n");
+}
+
+/// The README's program and `examples/textbook.rs` use this key too.
+#[tokio::test]
+async fn the_line_of_the_readme_takes_the_lock_of_its_program() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let mut lines = include_str!("../../../../README.md").lines();
+    let line = lines
+        .find(|line| line.starts_with("redquorum run "))
+        .unwrap();
+    let running = host.start(&line.replace("echo hello", "sh idle"));
+    host.pid("pid").await;
+    let program = crate::support::client::connect(fleet[0].builder().key_prefix("lock:")).await;
+    let refused = program.lock("stock:42").fail_if_busy().await;
+    assert!(refused.unwrap_err().is_busy());
+    host.write("stop", "");
+    assert_eq!(running.status().await, Some(0));
+}
+
+/// PowerShell's `>` writes UTF-16 with a byte order mark.
+#[tokio::test]
+async fn files_in_utf_16_are_read() {
+    let server = crate::support::server::Server::start_with(&["--requirepass", "pässword"]).await;
+    let host = Host::new(&[]);
+    let url = format!("redis://{}?restart_quarantine=false", server.addr());
+    let config = format!("masters = ['{url}']\r\npassword-file = 'password'\r\n");
+    for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
+        for (file, text) in [("config.toml", &*config), ("password", "pässword\r\n")] {
+            let units = [0xfeff].into_iter().chain(text.encode_utf16());
+            host.write(file, Vec::from_iter(units.flat_map(bytes_of)));
+        }
+        host.run("redquorum run a -- true").await.gave(0, "");
+    }
 }

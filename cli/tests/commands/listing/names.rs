@@ -10,7 +10,9 @@ use crate::support::wait::LONG_TTL;
 async fn each_printed_name_finds_its_lock() {
     let (host, fleet) = Host::with_masters(1).await;
     let redlock = fleet.client().await;
-    let names: [&[u8]; 6] = [b"a\0\xfe", b"a\0\xff", br"b\xff", br"c\d", b"e\n", b"f "];
+    let names: [&[u8]; 7] = [
+        b"-a", b"a\0\xfe", b"a\0\xff", br"b\xff", br"c\d", b"e\n", b"f ",
+    ];
     let _held = redlock.lock_all(names).ttl(LONG_TTL).await.unwrap();
     let column = |text: &str, skipped, column| -> Vec<String> {
         let rows = text.trim_end().lines().skip(skipped);

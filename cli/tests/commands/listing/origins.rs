@@ -36,7 +36,15 @@ async fn a_lock_from_long_ago_is_old_at_the_first_look() {
     fleet[0].run(&format!("SETEX a 600 {value}")).await;
     let who = host.run("redquorum who a").await.gave(0, "worker has");
     who.gave(0, "pid 4711 on web-1 took it at 2020-09-13T12:26:40Z");
-    host.run("redquorum list").await.gave(0, "years");
+    let days = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_secs()
+        / 86_400
+        - 18_519;
+    let list = host.run("redquorum list").await.gave(0, "").out;
+    let shows = |days| list.contains(&format!(" {days} d "));
+    assert!((days..days + 2).any(shows), "{list}");
     let top = host.run("redquorum top -n 1 --json").await.json();
     let lock = &top["locks"][0];
     assert_eq!(lock["state"], "long");

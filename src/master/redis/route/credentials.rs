@@ -22,6 +22,7 @@ use crate::runtime::per_process::Inherited;
 use crate::settings::timing::{
     LOGIN_MAX_RETRY, LOGIN_MIN_REFRESH, LOGIN_REFRESH, LOGIN_REFRESH_FILE,
 };
+use crate::text::decode;
 
 /// A login for one server, returned by the provider of
 /// [`Builder::credentials`](crate::Builder::credentials). `Debug` shows neither the user name nor
@@ -116,10 +117,8 @@ impl CredentialSources {
 }
 
 fn read_password(path: &Path) -> Result<Credentials, FileError> {
-    let text = String::from_utf8(files::read(path)?);
-    let text = text.map_err(|_| FileError::new(path, "it is not UTF-8"))?;
-    let text = text.trim_start_matches('\u{feff}');
-    let (line, rest) = text.split_once('\n').unwrap_or((text, ""));
+    let text = decode(&files::read(path)?).map_err(|reason| FileError::new(path, reason))?;
+    let (line, rest) = text.split_once('\n').unwrap_or((&text, ""));
     // Spaces on that line may be part of the password.
     let password = line.trim_end_matches('\r');
     if password.is_empty() || !rest.trim().is_empty() {

@@ -21,7 +21,6 @@ mod endpoint;
 mod files;
 mod first_contact;
 mod node;
-mod pasted;
 mod peers;
 mod resolver;
 pub(super) mod timeouts;

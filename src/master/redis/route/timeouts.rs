@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::runtime::rounded::Rounded;
+use crate::text::Rounded;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnectionTimeouts {

@@ -5,12 +5,13 @@ use ::redis::{
 };
 use thiserror::Error;
 
+use crate::master::redis::route::Route;
 use crate::master::redis::route::endpoint::display_address;
-use crate::master::redis::route::{Route, pasted};
 use crate::runtime::flush;
 use crate::runtime::log::{self, log, text};
 
-const EXPECTED: &str = "expected redis://[[user]:password@]host[:port][/db]";
+const EXPECTED: &str =
+    "write only the URL, as in redis://:password@host:6379, or rediss:// for TLS";
 
 /// The maximum length of a URL in bytes. It leaves room for a signed token as the password.
 const LONGEST_URL: usize = 64 * 1024;
@@ -54,7 +55,7 @@ impl Route {
             return Err(InvalidUrl::new(url, reason));
         }
         let (client, unknown_parameters) =
-            open_client(url).map_err(|reason| InvalidUrl::new(url, keep_tls(url, reason)))?;
+            open_client(url).map_err(|reason| InvalidUrl::new(url, reason))?;
         let restart_quarantine =
             quarantine_parameter(url).map_err(|reason| InvalidUrl::new(url, reason.into()))?;
         let route = Self {
@@ -118,12 +119,8 @@ fn open_client(url: &str) -> Result<(Client, Vec<String>), String> {
     if url.is_empty() {
         return Err("the URL is empty; look for an unset variable or a doubled comma".into());
     }
-    if url.starts_with(['"', '\'', '[']) && !url.starts_with("[:") {
-        return Err("remove the quotes or brackets around the URL".into());
-    }
-    let explain = |reason| pasted::explain(url).map_or(reason, str::to_owned);
-    check_text(url).map_err(|reason| explain(reason.to_owned()))?;
-    let unreadable = |error| explain(format!("{}; {EXPECTED}", without_detail(&error)));
+    check_text(url)?;
+    let unreadable = |error| format!("{}; {EXPECTED}", without_detail(&error));
     let info = url.into_connection_info().map_err(unreadable)?;
     if !info.addr().is_supported() {
         return Err("this kind of address is not supported here".into());
@@ -173,18 +170,8 @@ fn is_quarantine(parameter: &str) -> bool {
         .eq_ignore_ascii_case("restart_quarantine")
 }
 
-/// If `url` asks for TLS, gives the examples in `reason` TLS too, because users copy them.
-fn keep_tls(url: &str, reason: String) -> String {
-    let url = url.to_ascii_lowercase();
-    let asks_for_tls = url.starts_with("rediss") || url.starts_with("valkeys");
-    if asks_for_tls && !reason.contains("rediss://") {
-        reason.replace("redis://", "rediss://")
-    } else {
-        reason
-    }
-}
-
-/// Finds the mistakes that parsing would hide, or would report without their cause.
+/// Finds the mistakes that the parser would accept, so that part of a password could become the
+/// host, and be shown in errors. The parser also names the wrong crate's features for TLS.
 fn check_text(url: &str) -> Result<(), &'static str> {
     let Some((scheme, rest)) = url.split_once("://") else {
         return Ok(());
@@ -210,12 +197,11 @@ fn check_text(url: &str) -> Result<(), &'static str> {
             "there is an @ after a /, ? or #; percent-encode these in the user name, password and parameters \
              (%40, %2F, %3F, %23)",
         )
-    } else if host.contains(['$', '{', '}', '<', '>']) || host.starts_with('%') {
-        Err("the host or port is a variable or placeholder that was not replaced; give its value")
-    } else if host.contains([',', ';']) || host.contains(char::is_whitespace) {
-        Err("a URL has one host; give each master its own URL: redis://a,redis://b")
-    } else if host.contains(['&', '=', '"', '\'', '(', ')', '*', '!', '`']) || !host.is_ascii() {
-        Err("the host contains a character that is not allowed in host names")
+    } else if !host.chars().all(|c| is_host_char(c) || ":[]".contains(c)) {
+        Err(
+            "the host has a character that is not allowed in host names; give each master its own \
+             URL with one host, without variables or quotes",
+        )
     } else {
         Ok(())
     }
@@ -228,10 +214,12 @@ fn check_parameter(info: &ConnectionInfo, name: &str, value: &str) -> Result<boo
     let is_socket = matches!(info.addr(), ConnectionAddr::Unix(_));
     let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
     let is_off = ["false", "0", "no", "off"].contains(&&*value.to_ascii_lowercase());
+    // Users copy the examples, so those must keep TLS.
+    let scheme = if is_tls { "rediss" } else { "redis" };
     let login = if is_socket {
-        "write the credentials as ?user=name&pass=password"
+        "write the credentials as ?user=name&pass=password".to_owned()
     } else {
-        "credentials go before the host: redis://user:password@host"
+        format!("credentials go before the host: {scheme}://user:password@host")
     };
     let (agrees, remedy) = match &*name.to_ascii_lowercase() {
         "protocol" => return Ok(true),
@@ -243,24 +231,20 @@ fn check_parameter(info: &ConnectionInfo, name: &str, value: &str) -> Result<boo
             let remedy = if is_socket {
                 format!("write the database once, as ?db={number}")
             } else {
-                format!("the database goes in the path: redis://host/{number}")
+                format!("the database goes in the path: {scheme}://host/{number}")
             };
             (value.parse() == Ok(settings.db()), remedy)
         }
         "ssl" | "tls" | "use_ssl" | "usessl" | "secure" => {
             (is_tls || is_off, "for TLS, write rediss://host".into())
         }
-        "password" | "pass" | "pwd" | "auth" => (
-            settings.password().unwrap_or_default() == value,
-            login.into(),
-        ),
-        "user" | "username" => (
-            settings.username().unwrap_or("default") == value,
-            login.into(),
-        ),
+        "password" | "pass" | "pwd" | "auth" => {
+            (settings.password().unwrap_or_default() == value, login)
+        }
+        "user" | "username" => (settings.username().unwrap_or("default") == value, login),
         "addr" | "host" | "port" => (
             false,
-            "give each master its own URL: redis://host:port".into(),
+            format!("give each master its own URL: {scheme}://host:port"),
         ),
         _ => return Ok(false),
     };
@@ -331,9 +315,12 @@ fn is_login_char(character: char) -> bool {
     character.is_ascii_alphanumeric() || "-._~%!$*+:".contains(character)
 }
 
+fn is_host_char(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "-._".contains(character)
+}
+
 /// The leading host, and its port if that is unambiguous.
 fn host_and_port(text: &str) -> &str {
-    let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
     let host = text.find(|c| !is_host_char(c)).unwrap_or(text.len());
     let rest = text[host..].split(SEPARATORS).next().unwrap_or_default();
     match rest.strip_prefix(':') {

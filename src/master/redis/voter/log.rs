@@ -12,9 +12,9 @@ use crate::master::{Eligibility, Fault, Topic, WarningCallback};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
-use crate::runtime::rounded::Rounded;
 use crate::settings::risk::Risk;
 use crate::settings::timing::INCIDENT_ENDS_AFTER;
+use crate::text::Rounded;
 
 /// Users' log filters may name this target, so it does not follow the module's path.
 const TARGET: &str = "redquorum::master::redis::server_info::log";

@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Display, Write};
 
+use crate::text::is_unprintable;
+
 /// The most characters that are kept. Some errors of Redis and of TLS libraries name their cause
 /// last, and the longest of those have about 170.
 const MAX_CHARS: usize = 200;
@@ -28,20 +30,15 @@ impl Write for OneLine {
                 self.text.push('…');
                 return Err(fmt::Error);
             }
-            self.text.push(if is_printable(character) {
-                character
-            } else {
+            self.text.push(if is_unprintable(character) {
                 ' '
+            } else {
+                character
             });
             self.length += 1;
         }
         Ok(())
     }
-}
-
-/// Whether the character is printable: no line break, escape or bidirectional control.
-fn is_printable(character: char) -> bool {
-    matches!(character, '"' | '\'' | '\\') || character.escape_debug().len() == 1
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 use std::array;
 use std::time::Duration;
 
-use redquorum::core::{
+use crate::core::{
     AcquireRound, Drift, ExtendRound, FenceRound, Lease, Moment, Quorum, ReleaseRound, Terms, Ttl,
     Vote,
 };

@@ -1,6 +1,6 @@
 //! What a client does for a fencing token: the second part of a fenced round.
 
-use redquorum::core::{AcquireVerdict, FenceRound, Lease};
+use crate::core::{AcquireVerdict, FenceRound, Lease};
 
 use super::ballot::{NOW, ticks};
 use crate::main_model::event::Event;

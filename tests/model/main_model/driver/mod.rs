@@ -4,7 +4,7 @@ pub(super) mod ballot;
 mod fencing;
 mod ties;
 
-use redquorum::core::{
+use crate::core::{
     AcquireRound, AcquireVerdict, ExtendRound, ExtendVerdict, LeaseLoss, Refusal, ReleaseRound,
     ReleaseVerdict, Vote,
 };

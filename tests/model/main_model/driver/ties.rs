@@ -3,7 +3,7 @@
 //! In the library, only the client that has the key on the tie-breaker asks again, and only for a
 //! short time. Here every client that has a grant may, whenever it likes.
 
-use redquorum::core::{AcquireRound, MasterSet, TieReply, Vote};
+use crate::core::{AcquireRound, MasterSet, TieReply, Vote};
 
 use super::ballot::{Ballot, NOW};
 use crate::main_model::event::Event;

@@ -1,6 +1,6 @@
 //! What is between one client and one master.
 
-use redquorum::core::{TieReply, Vote};
+use crate::core::{TieReply, Vote};
 
 use super::count::Count;
 use super::request::{Kind, Queue};

@@ -1,6 +1,6 @@
 //! One master: what it remembers, and what it does with a request.
 
-use redquorum::core::Vote;
+use crate::core::Vote;
 
 use super::count::Count;
 use super::request::Kind;

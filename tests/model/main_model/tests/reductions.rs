@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use redquorum::core::{
+use crate::core::{
     AcquireRound, AcquireVerdict, ExtendRound, ExtendVerdict, Lease, ReleaseRound, ReleaseVerdict,
     Vote,
 };

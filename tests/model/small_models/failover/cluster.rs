@@ -7,7 +7,7 @@
 //!
 //! The model shows that there is one holder, unless a slot leaves a node that is in quarantine.
 
-use redquorum::core::{Age, Quarantine, Quorum};
+use crate::core::{Age, Quarantine, Quorum};
 use stateright::{Model, Property};
 
 use crate::small_models::{Explore, NOW, count_down, left, terms, ticks};

@@ -15,7 +15,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redquorum::core::{
+use crate::core::{
     Age, Drift, History, Identity, Moment, Overlaps, Replication, Sighting, Switchover,
 };
 use stateright::{Model, Property};
@@ -112,13 +112,14 @@ fn name(number: usize) -> Arc<str> {
 
 impl Server {
     fn info(&self, number: usize, now: u8) -> Replication {
-        let mut info = Replication::default();
-        info.process = Some(name(number + 10 * usize::from(self.has_restarted)));
-        info.is_read_only = self.role == Role::Replica;
-        info.id = Some(name(self.id));
-        info.previous = self.previous.map(|(id, end)| (name(id), end.into()));
-        info.time = Some(TICK * u32::from(now + self.clock_lead));
-        info
+        Replication {
+            process: Some(name(number + 10 * usize::from(self.has_restarted))),
+            is_read_only: self.role == Role::Replica,
+            id: Some(name(self.id)),
+            previous: self.previous.map(|(id, end)| (name(id), end.into())),
+            time: Some(TICK * u32::from(now + self.clock_lead)),
+            ..Replication::default()
+        }
     }
 }
 

@@ -12,7 +12,7 @@
 
 mod unlock;
 
-use redquorum::core::Quorum;
+use crate::core::Quorum;
 use stateright::{Model, Property};
 
 use super::Explore;

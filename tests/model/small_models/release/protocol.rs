@@ -3,8 +3,8 @@
 use std::array;
 use std::time::Duration;
 
-use redquorum::core::record::{LockRecord, PendingRelease, ReleaseOutcome, TakeStatus, Via};
-use redquorum::core::{MasterSet, ReleaseRound, Terms, Vote};
+use crate::core::record::{LockRecord, PendingRelease, ReleaseOutcome, TakeStatus, Via};
+use crate::core::{MasterSet, ReleaseRound, Terms, Vote};
 use stateright::{Model, Property};
 
 use super::state::{Command, Master, State};

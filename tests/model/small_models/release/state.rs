@@ -1,7 +1,7 @@
 //! The client, its connections and the masters.
 
-use redquorum::core::record::{LockRecord, PendingRelease, ReleaseOutcome, Via};
-use redquorum::core::{MasterSet, Vote};
+use crate::core::record::{LockRecord, PendingRelease, ReleaseOutcome, Via};
+use crate::core::{MasterSet, Vote};
 
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct State<const N: usize> {

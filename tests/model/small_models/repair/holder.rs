@@ -1,8 +1,8 @@
 //! What the holder does. Each step rebuilds the library's `LockRecord` from the state, and lets it
 //! decide.
 
-use redquorum::core::record::{Extension, ExtensionReply, LockRecord};
-use redquorum::core::{ExtendReply, ExtendVerdict, Grant, Lease, MasterSet, Vote};
+use crate::core::record::{Extension, ExtensionReply, LockRecord};
+use crate::core::{ExtendReply, ExtendVerdict, Grant, Lease, MasterSet, Vote};
 
 use super::state::{MASTERS, Round, Stage, State};
 use super::{Mistake, Repair};

@@ -9,7 +9,8 @@
 //! Two restarts may bring back a released key. There is still one holder, unless a running holder
 //! is unlocked.
 
-use redquorum::core::{ExtendReply, ExtendStep, Grant, Vote};
+use crate::core::record::ExtendStep;
+use crate::core::{ExtendReply, Grant, Vote};
 use stateright::{Model, Property};
 
 use super::ONE_HOLDER;

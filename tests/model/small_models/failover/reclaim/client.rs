@@ -1,7 +1,8 @@
 //! What a client sends, and what it makes of the reply. It decides by the core's `Grant` and
 //! `Terms`.
 
-use redquorum::core::{ExtendReply, ExtendStep, Vote};
+use crate::core::record::ExtendStep;
+use crate::core::{ExtendReply, Vote};
 
 use super::state::{Command, Origin, Phase, Request, Stage, State};
 use super::{Mistake, Reclaim};

@@ -1,7 +1,7 @@
 //! What servers do: execute commands, and take each other's place. Overlaps and quarantines come
 //! from the core's `History`.
 
-use redquorum::core::Overlaps;
+use crate::core::Overlaps;
 
 use super::state::{Command, SERVERS, Server, State, TOKENS};
 use super::{Kind, Mistake, Reclaim};

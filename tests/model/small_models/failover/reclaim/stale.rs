@@ -18,7 +18,7 @@
 //! only one client follows S24, a refusal never ends a lease early, and no token changes, as it
 //! does for a ticket or a minimum hold.
 
-use redquorum::core::ExtendStep;
+use crate::core::record::ExtendStep;
 
 use super::Kind::{Exclusive, Shared};
 use super::state::{CLIENTS, Origin, Phase, RELEASED, Read, SERVERS, State, TOKENS};
