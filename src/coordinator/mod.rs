@@ -8,6 +8,7 @@ pub(crate) mod local_queue;
 mod local_queues;
 pub(crate) mod lock_status;
 pub(crate) mod marker_waiters;
+pub(crate) mod permit_searches;
 mod throttle;
 pub(crate) mod tried_permits;
 mod view;
@@ -26,6 +27,7 @@ use tokio_util::task::TaskTracker;
 use self::events::Observer;
 use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
+use self::permit_searches::PermitSearches;
 use self::tried_permits::TriedPermits;
 use self::watches::Watches;
 use crate::core::{MasterSet, Ttl};
@@ -95,6 +97,7 @@ pub(crate) struct Masters {
     pub(crate) local_queues: Arc<LocalQueues>,
     pub(crate) marker_waiters: MarkerWaiters,
     tried_permits: TriedPermits,
+    permit_searches: PermitSearches,
     /// The name under which users of these connections join the masters' queues. It is also part of
     /// their tokens.
     pub(crate) name: ClientName,
@@ -243,6 +246,7 @@ impl Coordinator {
             local_queues: process.local_queues.clone(),
             marker_waiters: MarkerWaiters::default(),
             tried_permits: TriedPermits::default(),
+            permit_searches: PermitSearches::default(),
             name,
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),

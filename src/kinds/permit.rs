@@ -9,10 +9,12 @@
 //! one waiting process for each free permit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::timeout;
 
 use super::exclusive::Exclusive;
+use crate::coordinator::permit_searches::{self, FreePermits, SearchNumber};
 use crate::coordinator::tried_permits::TriedPermit;
 use crate::error::LockError;
 use crate::format::{key, permits};
@@ -23,6 +25,10 @@ use crate::round::read::{Reading, Verdict, View};
 use crate::runtime::random;
 use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
+
+/// From this size on, tasks share their searches for a free permit. A smaller search costs a master
+/// about as little as an attempt.
+const LARGE: u16 = 64;
 
 /// A request for any one permit of a semaphore.
 pub(crate) struct Semaphore<'a> {
@@ -58,6 +64,7 @@ impl Contender for Semaphore<'_> {
         place: &mut Option<Place>,
         progress: &WaitProgress,
     ) -> Result<Arc<LeaseState>, LockError> {
+        let mut earliest = SearchNumber::next(&self.target.masters);
         let mut result = match trigger {
             Trigger::Called {
                 permit: Some(number),
@@ -67,7 +74,7 @@ impl Contender for Semaphore<'_> {
                     .await
             }
             _ => {
-                let pick = self.pick_first_permit(progress).await;
+                let pick = self.pick_first_permit(earliest, progress).await;
                 self.try_permit(pick.number, trigger, None, progress).await
             }
         };
@@ -84,9 +91,10 @@ impl Contender for Semaphore<'_> {
             _ => self.permits,
         };
         for _ in 0..searches {
-            let Some(pick) = Box::pin(self.find_free(progress)).await else {
+            let Some(pick) = Box::pin(self.find_free(earliest, progress)).await else {
                 break;
             };
+            earliest = SearchNumber::next(&self.target.masters);
             result = self
                 .try_permit(pick.number, Trigger::Repeat, None, progress)
                 .await;
@@ -123,7 +131,7 @@ impl Semaphore<'_> {
     /// Picks the permit to try first, normally at random. While any master is still connecting, a
     /// wrong guess is slow: a refused attempt waits for the connecting masters, because their votes
     /// may break a tie. It is then faster to read which permits are free.
-    async fn pick_first_permit(&self, progress: &WaitProgress) -> Pick<'_> {
+    async fn pick_first_permit(&self, earliest: SearchNumber, progress: &WaitProgress) -> Pick<'_> {
         let free = if self
             .target
             .masters
@@ -131,7 +139,7 @@ impl Semaphore<'_> {
             .iter()
             .any(|master| master.is_connecting())
         {
-            Box::pin(self.find_free(progress)).await
+            Box::pin(self.find_free(earliest, progress)).await
         } else {
             None
         };
@@ -179,9 +187,18 @@ impl Semaphore<'_> {
         contents.any(|content| matches!(content, Content::Queue(_)))
     }
 
-    /// Picks a random permit among the permits that look free.
-    async fn find_free(&self, progress: &WaitProgress) -> Option<Pick<'_>> {
-        let free = self.free_permits(1, progress).await;
+    /// Picks a random permit among the permits that look free. In a large semaphore, it may use
+    /// another task's search from `earliest` on.
+    async fn find_free(&self, earliest: SearchNumber, progress: &WaitProgress) -> Option<Pick<'_>> {
+        let Target { masters, key, .. } = &self.target;
+        let search = self.free_permits(1, progress);
+        let free = if self.permits < LARGE {
+            search.await.numbers.into()
+        } else {
+            let patience = self.search_timeout(progress).min(masters.short_timeout());
+            let name = (key.clone(), self.permits);
+            permit_searches::share(masters, name, earliest, patience, search).await
+        };
         (!free.is_empty()).then(|| self.pick(free.len(), |index| free[index]))
     }
 
@@ -189,7 +206,7 @@ impl Semaphore<'_> {
     /// has answered reports it as taken. Stops reading as soon as `wanted` permits are free on a
     /// quorum, or the replies show that no more are free. So a silent minority of masters costs no
     /// time.
-    pub(crate) async fn free_permits(&self, wanted: usize, progress: &WaitProgress) -> Vec<u16> {
+    pub(crate) async fn free_permits(&self, wanted: usize, progress: &WaitProgress) -> FreePermits {
         let Target {
             masters,
             key,
@@ -200,9 +217,7 @@ impl Semaphore<'_> {
             keys: &self.access().keys(key),
             all_members: false,
             voting_on: Some(terms.ttl()),
-            timeout: progress
-                .round_timeout(masters, terms.ttl().as_duration())
-                .min(terms.window()),
+            timeout: self.search_timeout(progress),
         };
         let mut reading = Reading::of_free_keys(masters, masters.every(), query);
         let decided = reading.decide(|reading| {
@@ -212,13 +227,22 @@ impl Semaphore<'_> {
                     .views()
                     .all(|view| view.is_blocked() || is_free(&view))
         });
-        let _ = timeout(query.timeout, decided).await;
+        let is_certain = timeout(query.timeout, decided).await.is_ok();
         // Masters that don't allow scripts can't answer the read. So if too few masters have
         // answered for a quorum, accept any permit that no master has reported as held.
         let free = (0..)
             .zip(reading.views())
             .filter(|(_, view)| view.verdict() == Verdict::Free || view.free == view.answers);
-        free.map(|(number, _)| number).collect()
+        FreePermits {
+            numbers: free.map(|(number, _)| number).collect(),
+            is_certain,
+        }
+    }
+
+    fn search_timeout(&self, progress: &WaitProgress) -> Duration {
+        let Target { masters, terms, .. } = &self.target;
+        let timeout = progress.round_timeout(masters, terms.ttl().as_duration());
+        timeout.min(terms.window())
     }
 }
 

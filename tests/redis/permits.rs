@@ -247,6 +247,23 @@ async fn a_refusal_by_a_large_full_semaphore_does_not_read_each_permit() {
 }
 
 #[tokio::test]
+async fn simultaneous_refusals_by_a_large_semaphore_share_their_reads() {
+    let fleet = Fleet::start(1).await;
+    let request = fleet.client().await.lock("gpu").ttl(LONG_TTL);
+    let held = request.some_of(1_000, 1_000).await.unwrap();
+    let redlock = fleet.client().await;
+    let requests = || (0..64).map(|_| redlock.lock("gpu").one_of(1_000).try_once());
+    let before = fleet[0].commandstats("mget").await;
+    for refused in join_all(requests()).await {
+        assert!(refused.unwrap_err().is_busy());
+    }
+    let reads = fleet[0].commandstats("mget").await - before;
+    assert!(reads < 64, "{reads}");
+    held.release().await.unwrap();
+    assert!(join_all(requests()).await.iter().all(Result::is_ok));
+}
+
+#[tokio::test]
 async fn the_last_permit_of_a_large_semaphore_is_found_beside_other_data_and_without_mget() {
     for permission in ["+mget", "-mget"] {
         let fleet = Fleet::start(1).await;

@@ -1,4 +1,5 @@
 //! Semaphores.
 
+mod large;
 mod several_at_once;
 mod single;

@@ -1,0 +1,98 @@
+//! Lets the tasks of this process share one read of a large semaphore's permits.
+//!
+//! In a rush on a full semaphore, each request that does not wait must see that no permit is free. It
+//! joins a search that is under way, if that began after its own refused attempt did. An earlier
+//! search could miss a permit that was free for the whole of the request.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::Masters;
+use crate::runtime::mutex::lock;
+
+/// A semaphore's key, and its number of permits.
+type Name = (Arc<[u8]>, u16);
+
+/// Gets the free permits, if the search ends with a certain result.
+type Outcome = watch::Receiver<Option<Arc<[u16]>>>;
+
+#[derive(Default)]
+pub(crate) struct PermitSearches {
+    begun: AtomicU64,
+    /// The latest search of each semaphore, while it is under way.
+    latest: Mutex<BTreeMap<Name, (SearchNumber, Outcome)>>,
+}
+
+/// Searches are numbered in the order in which they begin.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(crate) struct SearchNumber(u64);
+
+/// The result of a search.
+pub(crate) struct FreePermits {
+    pub(crate) numbers: Vec<u16>,
+    /// False if the search ran out of time. A request with more time may then find more.
+    pub(crate) is_certain: bool,
+}
+
+impl SearchNumber {
+    pub(crate) fn next(masters: &Masters) -> Self {
+        Self(masters.permit_searches.begun.load(Ordering::SeqCst))
+    }
+}
+
+/// Returns the result of another task's search, if its number is at least `earliest`, or else that
+/// of `search`. Waits for another task for at most `patience`, because it may no longer be polled.
+pub(crate) async fn share(
+    masters: &Masters,
+    name: Name,
+    earliest: SearchNumber,
+    patience: Duration,
+    search: impl Future<Output = FreePermits>,
+) -> Arc<[u16]> {
+    let searches = &masters.permit_searches;
+    let latest = lock(&searches.latest).get(&name).cloned();
+    if let Some((_, mut outcome)) = latest.filter(|(number, _)| *number >= earliest) {
+        // Whatever ends the wait, the channel has the result if there is one.
+        let _ = timeout(patience, outcome.changed()).await;
+        if let Some(numbers) = outcome.borrow().clone() {
+            return numbers;
+        }
+    }
+    let number = SearchNumber(searches.begun.fetch_add(1, Ordering::SeqCst));
+    let (sender, outcome) = watch::channel(None);
+    lock(&searches.latest).insert(name.clone(), (number, outcome));
+    let _entry = Entry {
+        masters,
+        name,
+        number,
+    };
+    let found = search.await;
+    let numbers = Arc::from(found.numbers);
+    sender.send_replace(found.is_certain.then(|| Arc::clone(&numbers)));
+    numbers
+}
+
+/// Removes a search from the map when it ends or is dropped, unless a later one has replaced it.
+struct Entry<'a> {
+    masters: &'a Masters,
+    name: Name,
+    number: SearchNumber,
+}
+
+impl Drop for Entry<'_> {
+    fn drop(&mut self) {
+        // After a fork, a thread of the parent may have had the map locked.
+        if self.masters.is_forked() {
+            return;
+        }
+        let mut latest = lock(&self.masters.permit_searches.latest);
+        if latest.get(&self.name).map(|(number, _)| *number) == Some(self.number) {
+            latest.remove(&self.name);
+        }
+    }
+}
