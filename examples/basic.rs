@@ -10,7 +10,7 @@ async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
     let masters = std::env::var("REDQUORUM_MASTERS").unwrap_or("redis://127.0.0.1".into());
     let builder = redquorum::Redlock::builder().masters([masters]);
-    let redlock = builder.connect().await?;
+    let redlock = builder.key_prefix("lock:").connect().await?;
 
     let updating = redlock.lock("stock:42").run(async |_lease| {
         println!("the stock is updated"); // your work, however long it takes

@@ -13,7 +13,8 @@ use redquorum::Redlock;
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
     let masters = std::env::var("REDQUORUM_MASTERS").unwrap_or("redis://127.0.0.1".into());
-    let redlock = Redlock::builder().masters([masters]).connect().await?;
+    let builder = Redlock::builder().masters([masters]);
+    let redlock = builder.key_prefix("lock:").connect().await?;
     import_until_ctrl_c(&redlock).await
 }
 

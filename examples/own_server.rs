@@ -19,7 +19,8 @@ struct Reports(Redlock);
 
 impl Reports {
     async fn connect(url: &str) -> anyhow::Result<Self> {
-        Ok(Self(Redlock::builder().masters([url]).connect().await?))
+        let builder = Redlock::builder().masters([url]).key_prefix("lock:");
+        Ok(Self(builder.connect().await?))
     }
 
     /// Returns `None` if another process is writing this report.

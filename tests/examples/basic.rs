@@ -9,6 +9,7 @@ use crate::masters::Masters;
 use crate::program::{Log, Program, example};
 use crate::support::server::Server;
 use crate::support::wait::{LONG_TTL, eventually};
+use crate::textbook::KEY;
 
 #[tokio::test]
 async fn basic_with_a_comma_in_the_password() {
@@ -29,7 +30,7 @@ async fn basic_with_a_comma_in_the_password() {
 async fn it_waits_for_the_holder() {
     let server = Server::start().await;
     let holder = server.builder().connect().await.unwrap();
-    let guard = holder.lock("stock:42").ttl(LONG_TTL).await.unwrap();
+    let guard = holder.lock(KEY).ttl(LONG_TTL).await.unwrap();
     let url = format!("{}?restart_quarantine=false", server.url());
     let log = Log::new();
     let mut basic = Program::start(example("basic").env("REDQUORUM_MASTERS", url), &log);
@@ -47,7 +48,7 @@ async fn it_waits_for_the_holder() {
 /// The example's `main`, with other work.
 async fn program(masters: String, work: impl Future<Output = ()>) -> anyhow::Result<()> {
     let builder = redquorum::Redlock::builder().masters([masters]);
-    let redlock = builder.connect().await?;
+    let redlock = builder.key_prefix("lock:").connect().await?;
 
     let updating = redlock.lock("stock:42").run(async |_lease| {
         work.await;
@@ -74,12 +75,12 @@ async fn the_lock_is_kept_through_30_s_of_work() {
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(30) {
             sleep(Duration::from_millis(250)).await;
-            let refusal = rival.lock("stock:42").fail_if_busy().await.unwrap_err();
+            let refusal = rival.lock(KEY).fail_if_busy().await.unwrap_err();
             assert!(refusal.is_busy(), "{refusal}");
         }
         has_worked = true;
     };
     program(server.url(), work).await.unwrap();
     assert!(has_worked);
-    assert_eq!(server.get("stock:42").await, None);
+    assert_eq!(server.get(KEY).await, None);
 }

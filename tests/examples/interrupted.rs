@@ -12,10 +12,10 @@ async fn ctrl_c_releases_the_lock() {
     let log = Log::new();
     let mut program = Program::start(example("interrupted").env("REDQUORUM_MASTERS", url), &log);
     log.line_with("importing batch 1").await;
-    assert!(server.get("import").await.is_some());
+    assert!(server.get("lock:import").await.is_some());
     program.signal(Signal::INT);
     assert_eq!(program.exit().await.code(), Some(1));
-    assert_eq!(server.get("import").await, None);
+    assert_eq!(server.get("lock:import").await, None);
     assert_eq!(log.count("the URL turns the quarantine off"), 1);
     assert_eq!(log.count("so it grants no locks"), 0);
 }

@@ -1,9 +1,11 @@
 //! The manual shows the examples' own code. Its other samples are run in
 //! `tests/memory/api/manual_samples.rs`, or as doctests.
 
+use std::fs;
+use std::path::{Path, PathBuf};
+
 const BASIC: &str = include_str!("../../examples/basic.rs");
 const CHECKOUT: &str = include_str!("../../examples/checkout/shop.rs");
-const INTERRUPTED: &str = include_str!("../../examples/interrupted.rs");
 const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
@@ -28,7 +30,7 @@ fn assert_shows(page: &str, examples: &[&str]) {
 #[test]
 fn it_shows_the_code_of_the_examples() {
     assert_shows(README, &[BASIC]);
-    assert_shows(include_str!("../../docs/guide.md"), &[INTERRUPTED]);
+    assert_shows(include_str!("../../docs/guide.md"), &[]);
     assert_shows(include_str!("../../docs/jobs.md"), &[CHECKOUT, JOB, LEADER]);
 }
 
@@ -114,5 +116,53 @@ fn each_introduction_of_guards_warns_against_dropping_one_at_once() {
         TEXTBOOK,
     ] {
         assert_contains!(text, "Keep the guard in a variable");
+    }
+}
+
+/// The files with this extension in the folder and below it.
+fn files_in(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            files.extend(files_in(&path, extension));
+        } else if path.extension().is_some_and(|found| found == extension) {
+            files.push(path);
+        }
+    }
+    files
+}
+
+/// Clients with different prefixes would not exclude each other. Ports keep their old keys.
+#[test]
+fn all_samples_but_the_ports_use_one_key_prefix() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let mut files = files_in(&root.join("docs"), "md");
+    files.retain(|page| !page.ends_with("migrating.md"));
+    files.extend([root.join("README.md"), root.join("cli/README.md")]);
+    files.extend(files_in(&root.join("src"), "rs"));
+    let has_prefix = |code: &str| code.contains(r#".key_prefix("lock:")"#);
+    let mut clients = 0;
+    for file in files {
+        let text = fs::read_to_string(&file).unwrap();
+        for sample in text.split("```").skip(1).step_by(2) {
+            if sample.contains("Redlock::builder()") && !sample.contains(".memory_masters(") {
+                assert!(has_prefix(sample), "{file:?}: {sample}");
+                clients += 1;
+            }
+            if sample.contains("redquorum run ") {
+                let settings = ["--key-prefix lock:", "REDQUORUM_KEY_PREFIX=lock:"];
+                let is_set = settings.iter().any(|setting| text.contains(setting));
+                assert!(is_set, "{file:?}: {sample}");
+            }
+        }
+    }
+    assert!(clients > 10, "only {clients} samples were found");
+    for file in files_in(&root.join("examples"), "rs") {
+        let code = fs::read_to_string(&file).unwrap();
+        assert!(
+            has_prefix(&code) || !code.contains("Redlock::builder()"),
+            "{file:?}"
+        );
     }
 }

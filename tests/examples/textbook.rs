@@ -7,7 +7,8 @@ use crate::support::client;
 use crate::support::fleet::Fleet;
 use crate::support::wait::{LONG_TTL, eventually};
 
-const KEY: &str = "lock:stock:42";
+/// The README's program takes the same lock.
+pub(crate) const KEY: &str = "lock:stock:42";
 const UPDATED: &str = "the stock is updated";
 
 async fn run(fleet: &Fleet, status: i32) -> Log {

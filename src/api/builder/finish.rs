@@ -29,7 +29,8 @@ impl Builder {
     ///
     /// ```
     /// let masters = ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"];
-    /// let redlock = redquorum::Redlock::builder().masters(masters).build()?;
+    /// let builder = redquorum::Redlock::builder().key_prefix("lock:");
+    /// let redlock = builder.masters(masters).build()?;
     /// # Ok::<_, redquorum::ConfigError>(())
     /// ```
     ///

@@ -15,7 +15,8 @@ impl Builder {
     /// # async fn doc() -> anyhow::Result<()> {
     /// // For example "redis://10.0.0.1, redis://10.0.0.2, redis://10.0.0.3".
     /// let urls = std::env::var("REDQUORUM_MASTERS")?;
-    /// let redlock = redquorum::Redlock::builder().masters([urls]).connect().await?;
+    /// let builder = redquorum::Redlock::builder().key_prefix("lock:");
+    /// let redlock = builder.masters([urls]).connect().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -80,7 +81,8 @@ impl Builder {
     ///
     /// let sentinels =
     ///     ["redis://10.0.0.1:26379", "redis://10.0.0.2:26379", "redis://10.0.0.3:26379"];
-    /// let redlock = Redlock::builder().sentinel("redis://mymaster", sentinels).build()?;
+    /// let builder = Redlock::builder().key_prefix("lock:");
+    /// let redlock = builder.sentinel("redis://mymaster", sentinels).build()?;
     /// # Ok::<_, redquorum::ConfigError>(())
     /// ```
     pub fn sentinel<U: AsRef<str>>(
@@ -114,7 +116,8 @@ impl Builder {
     /// use redquorum::Redlock;
     ///
     /// let nodes = ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"];
-    /// let redlock = Redlock::builder().cluster(nodes, 3).build()?;
+    /// let builder = Redlock::builder().key_prefix("lock:");
+    /// let redlock = builder.cluster(nodes, 3).build()?;
     /// # Ok::<_, redquorum::ConfigError>(())
     /// ```
     #[doc(alias("new_cluster", "from_cluster_client"))]

@@ -26,6 +26,7 @@ impl Builder {
     /// use redquorum::{Redlock, Risk};
     ///
     /// let redlock = Redlock::builder()
+    ///     .key_prefix("lock:")
     ///     .masters(["redis://10.0.0.1"])
     ///     .key_prefix("my locks:") // all clients have this space
     ///     .accept_risk(Risk::OddPrefix)

@@ -36,6 +36,7 @@ impl Builder {
     /// # async fn iam_token(_: &str) -> std::io::Result<String> { Ok(String::new()) }
     ///
     /// let redlock = Redlock::builder()
+    ///     .key_prefix("lock:")
     ///     .masters(["redis://10.0.0.1"])
     ///     .key_prefix("lock:")
     ///     .credentials(|server| async move {
@@ -70,6 +71,7 @@ impl Builder {
     ///
     /// ```no_run
     /// let redlock = redquorum::Redlock::builder()
+    ///     .key_prefix("lock:")
     ///     .masters(["redis://app@10.0.0.1"])
     ///     .password_file("/run/secrets/redis-password")
     ///     .build()?;
@@ -93,6 +95,7 @@ impl Builder {
     /// ```no_run
     /// // `rediss://` needs one of the crate's `tls-…` features.
     /// let redlock = redquorum::Redlock::builder()
+    ///     .key_prefix("lock:")
     ///     .masters(["rediss://redis.example.com"])
     ///     .tls_ca_file("/etc/redis/ca.pem")
     ///     .build()?;
