@@ -16,9 +16,33 @@ Supervision:
   Allow the command ten processes, plus one for each configured Redis server. `ulimit -u` and a
   container's pids limit must cover these and the job's processes.
 
-  Background processes keep the lock, and --time-limit, a lost lock and a signal that cancels the
-  job end them. After such a signal, the command exits with 128 + the signal's number. They can't
-  read from the terminal once the program has exited.
+  With --once, --once-per or --min-hold, a host whose limits are too low, or that lacks the
+  program, leaves the job to the other hosts.
+
+  After a normal exit, background processes keep the lock, and the command names them after 2s.
+  --time-limit, a lost lock and a signal that cancels the job end them. After such a signal, the
+  command exits with 128 + the signal's number. They can't read from the terminal once the program
+  has exited.
+
+  After any other exit, all the job's processes, daemons too, get a second to end, then SIGTERM,
+  and SIGKILL 10s later. An exit is not normal if the program:
+  - is killed by a signal, or exits with 129, 130, 131 or 143, which report one;
+  - exits after the job was cancelled: by SIGTERM or SIGINT to the command, or on a terminal by
+    Ctrl-C, Ctrl-\\, SIGHUP or SIGQUIT;
+  - fails after another forwarded signal, which may mean a reload;
+  - runs with --single-child, and fails or exits after any such signal.
+
+  A signal that the program ignores or never gets doesn't count, except SIGTERM or SIGINT to the
+  command. The command can't see a signal that is sent straight to the program, so let a trap end
+  with `exit 143`. Nor can it see Ctrl-C if the job has passed the terminal on, as an interactive
+  shell does. Outside Linux, it sees no Ctrl-C while the job has the terminal, and ignored signals
+  count. In $(…), where shells ignore Ctrl-Z, the job keeps running.
+
+  The command finds descendants that have left the job's process group, as with setsid, only on
+  Linux. If the command is killed, those that are less than a second old may survive even there.
+
+  A password in --masters shows in the process list only while the command starts. But a shell
+  that stays, such as cron's, shows its own command line, so prefer --password-file.
 
   If the command is process 1 of a container, it reaps orphaned processes, as an init process does.
 
@@ -90,6 +114,10 @@ Risks, by their names for --accept-risk:
                  therefore not happen, or the clients may miss it.";
 
 const STATUS: &str = "\
+Clients:
+  Without the permission +client|list, --strict can pass although the clients disagree. Unrelated
+  services may share a server, so other key prefixes give a warning only if no client has yours.
+
 JSON fields:
   `quorum`           whether enough masters can grant locks
   `needed`           the number of masters in a quorum
@@ -132,7 +160,7 @@ JSON fields:
   command prints that value only in this field.
 
   `since` is when the holder acquired the lock, in UTC by its own clock. `host`, `pid` and `since`
-  are null for a holder without a label, an elected leader, and a client older than 0.2.0.
+  are null if the key lacks them, as for an elected leader or a holder without a label.
 
   Each marker has the same fields as a lock of `list`. If the masters can't be scanned, `markers`
   is null, and `markers_fault` says why. The JSON is printed only when the scan ends. The holders
@@ -142,8 +170,14 @@ JSON fields:
 pub const LIST: &str = "\
 Names:
   A byte that is not UTF-8 or is part of an invisible character is printed as \\xNN, and so is a
-  space at either end of a name. `who`, `list`, `top` and `unlock` accept a name in that form. A
-  backslash is printed as \\x5c where it would begin such an escape, and otherwise stands for itself.
+  space at either end of a name, or a dash at its start. `who`, `list`, `top` and `unlock` accept a
+  name in that form. A backslash is printed as \\x5c where it would begin such an escape, and
+  otherwise stands for itself. `run` takes its name literally.
+
+Slow masters:
+  Once a quorum has finished the scan, the other masters get one more second, and half of the time
+  that the quorum took. `list`, `who` and `top` name the masters that they have left out. They still
+  show every held lock, but not a marker that only those masters have.
 
 JSON fields:
   `key_prefix`, `locks`, `missing_masters`
@@ -168,6 +202,8 @@ JSON fields:
   before the scan for markers, but the JSON is printed only after it.";
 
 pub const TOP: &str = "\
+A lock that is held only between two samples is not seen.
+
 Columns:
   age       For how long the current holder has had the lock. Without a process, it is the time
             since `top` first saw that holder.

@@ -44,8 +44,21 @@ use crate::settings::timing::SECOND_LOOK_AFTER;
 ///
 /// # Load on the masters
 ///
-/// These figures add to the manual's [running costs](crate::guide::operations#running-costs).
+/// A `Redlock` has one connection to each master, and one more for each multi-thread runtime that
+/// uses it. It also has one to each sentinel, and to each cluster node that stores no locks.
 ///
+/// These are the commands that one process sends to a master in a minute, with a multi-thread
+/// runtime and default settings on Redis 7.0. A provider that bills by the command may also count
+/// those inside scripts.
+///
+/// | | without replicas | with a replica | further commands inside scripts |
+/// |---|---|---|---|
+/// | an idle process | 24 | 144 | 0 |
+/// | each held lock adds | 36 | 54 | 72 |
+/// | a waiting task adds | 60 | | 420 |
+///
+/// - Acquiring and releasing a free lock takes 2 commands, or 4 with those inside scripts. On a
+///   server that can evict, that is about 12, and each connection sends another 36 a minute.
 /// - All tasks of a process that wait for one lock send each master one command a second in total.
 ///   Behind another library's holder, the first waiting process sends up to six.
 /// - A cycle with a fencing token takes 12 commands, counting those inside scripts.
@@ -77,7 +90,8 @@ impl Redlock {
     /// ```no_run
     /// # async fn doc() -> Result<(), redquorum::ConnectError> {
     /// let masters = ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"];
-    /// let redlock = redquorum::Redlock::builder().masters(masters).connect().await?;
+    /// let builder = redquorum::Redlock::builder().key_prefix("lock:");
+    /// let redlock = builder.masters(masters).connect().await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -15,6 +15,15 @@ use thiserror::Error;
 pub enum Risk {
     /// The server is Garnet, Kvrocks or an active replica of KeyDB. It may grant a lock twice, or
     /// let a lock destroy other data. Such a master is refused.
+    ///
+    /// - Without `--lua --lua-transaction-mode`, Garnet's scripts are off or not atomic. The client
+    ///   can't see these flags, so accept the risk only if you have set them. Garnet's `INFO` does
+    ///   not show a promotion, so run it without failover.
+    /// - Kvrocks 2.14 has no `run_id` or `master_replid`, so it has the limits of a server that
+    ///   forbids `INFO`.
+    /// - On both, `SET NX` ignores keys of other types, so a lock can destroy a hash, list or set.
+    ///   Give the locks a key prefix that no other data has. These servers grant no read locks.
+    /// - Two active replicas of KeyDB can grant the same lock.
     Atomicity,
     /// The period of [`once_every`](crate::Request::once_every) looks like some months or a year,
     /// but does not follow the calendar. Such a request is refused.
@@ -22,8 +31,33 @@ pub enum Risk {
     /// A master can evict markers, because its `maxmemory-policy` is `allkeys-*`, so
     /// [`once`](crate::Request::once) is refused there. A master that can evict locks unnoticed, as
     /// one without scripts can, is refused altogether once it has evicted a key.
+    ///
+    /// On other servers, the [ledger](crate::guide::operations#eviction) protects the keys, within
+    /// these limits:
+    ///
+    /// - Clients notice within 5 s that you have turned eviction on, and a held lock gets its copy
+    ///   at its next extension. Until then, an eviction can give the lock a second holder. Earlier
+    ///   markers and minimum holds never get a copy.
+    /// - Under `allkeys-*`, a running client keeps the ledger in use by reading it each second.
+    ///   Without one, as between cron jobs, a busy cache evicts the ledger, and the next request
+    ///   waits for a whole quarantine. A cache that turns over within about 3 s can evict the
+    ///   ledger even then, so that quarantines repeat and requests fail.
+    /// - An evicted queue loses the order of its waiters.
+    /// - Where shards share one address, `list` misses an evicted lock. With `allkeys-*`, such a
+    ///   server can evict locks unnoticed.
+    /// - Running clients notice `FLUSHALL` and `FLUSHDB` at once. If the server has disabled
+    ///   `CLIENT`, or after `SWAPDB`, they can need 5 s, and a lock can get a second holder in that
+    ///   time. The quarantine counts from when the first client notices the loss.
+    /// - A new client relies on the server's statistics to tell a lost ledger from one that never
+    ///   existed. So the first client of a key prefix waits through one quarantine if any database
+    ///   has been emptied since the server's start, or if a server with `allkeys-*` has evicted a
+    ///   key. It misses the loss if somebody has since run `CONFIG RESETSTAT`, or changed that
+    ///   policy.
     Eviction,
     /// A master has renamed `DEL`, and may be unable to restart once a lock has expired.
+    ///
+    /// Set `lazyfree-lazy-expire yes`, the default from Valkey 8 on, so that the append-only file
+    /// records no expiry as a `DEL`.
     Expiry,
     /// An old primary may go on granting locks after a failover.
     Failover,
@@ -49,6 +83,26 @@ pub enum Risk {
     OddPrefix,
     /// A master forbids commands or keys that some features need. If they are the keys of
     /// [`max_pause`](crate::Builder::max_pause), [`connect`](crate::Builder::connect) refuses it.
+    ///
+    /// The manual has [the ACL rules](crate::guide::servers#permissions), and those on which safety
+    /// depends. Other missing permissions have these effects:
+    ///
+    /// | without | effect |
+    /// |---|---|
+    /// | `pttl` | `inspect` and `list` fail. A `fail_if_busy` request can report a free lock as busy. Before Redis 7, a lock can't be extended with a longer TTL than it was acquired with. |
+    /// | `subscribe`, `publish`, `&redquorum:*` or the sorted-set commands | Waiting clients poll, and are served in no particular order. A busy client can starve the others, and readers can starve a writer. |
+    /// | `client\|tracking` or `client\|caching` | A holder notices a deleted lock only at its next extension. |
+    /// | `client\|id` or `client\|kill` | A delayed command from a broken connection can set a released lock's key, which then stays until it expires. |
+    /// | the keys that end in `}:since` | Each new process waits through the full pause of a promoted replica, however long ago the failover was. Every restart has a quarantine, even if the server saves every write. |
+    /// | `mget`, `strlen` or `script\|load` | Some operations are slower. |
+    /// | scripts | `connect` fails unless you allow `+delifeq` on Valkey 9, or `+delex` on Redis 8.4. Even then, there are no fenced locks, read locks, jobs, tickets or minimum holds. Waiting clients poll, and a lock can't be extended with a longer TTL. If `DEL` is renamed too, a released key stays for another millisecond. |
+    ///
+    /// If `rename-command` has disabled `DEL`, `PEXPIRE`, or one of `EVAL` and `EVALSHA`, the
+    /// client uses substitutes, which the ACL must allow.
+    ///
+    /// An ACL selector that grants the write commands needs both key patterns. On Redis 6.0, leave
+    /// out `resetchannels &redquorum:*`, and add `+hello`. `ACL LOG` lists the refused commands,
+    /// and on Redis 6 also harmless entries from the client's own checks.
     Permissions,
     /// The masters may forget the run of a job in a restart or a crash.
     Persistence,

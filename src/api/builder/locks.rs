@@ -138,6 +138,17 @@ impl Builder {
     /// `max_hold`, blocks others for that much longer.** Validity and quarantine still depend only
     /// on the TTL. The setting has no effect on masters that can't fail over, or without the
     /// [quarantine](Self::restart_quarantine).
+    ///
+    /// Even with this setting, a failover can end or disturb a held lock:
+    ///
+    /// - For 15 s after a failover at a fixed address, clients refuse the old primary. So don't
+    ///   move the address back to one that was never demoted.
+    /// - If the address moves away from a server that is loading its data, clients can take 10 s to
+    ///   follow, unless you stop that server.
+    /// - With `min-replicas-to-write`, a primary refuses every lock while it has too few replicas,
+    ///   as just after its promotion or while a replica restarts.
+    /// - After a failover or a cluster's rebalancing, a guard that expires by its request's TTL
+    ///   stays valid until its lease ends, but `extend` may fail.
     pub fn survive_failover(mut self, on: bool) -> Self {
         self.settings.survive_failover = Some(on);
         self
@@ -192,7 +203,13 @@ impl Builder {
     ///   reconnect after a restart, or 9 s after a long outage.
     /// - On a server with a [false uptime](crate::guide::servers#servers-with-a-false-uptime), the
     ///   first client waits for one quarantine. If the server shows no id at all, every connection
-    ///   waits.
+    ///   waits. Clients can take 5 s to notice a restart there, and miss that of a shard which has
+    ///   locks but not their timestamp key. A server without replication ids may be a promoted
+    ///   replica, so it has the pause and the margin of a fixed address with replicas.
+    /// - If a master fails over twice within one pause, and both old primaries keep serving
+    ///   clients, a client normally waits out both. But it can't allow for an old primary that
+    ///   restarts, or that it never connected to. If that can happen, set `max_ttl` to the TTL plus
+    ///   the [margin](Self::survive_failover).
     /// - A holder can't put its key back on a master where the key has a value that another library
     ///   may have written. Without the quarantine, no lock is reclaimed.
     ///
@@ -215,6 +232,12 @@ impl Builder {
     ///   more to lead to the new primary. A demotion by hand that comes 4 s late is often too late.
     /// - The server is older than Redis 6.2, or its `INFO` lacks the replication ids or
     ///   `server_time_usec`.
+    ///
+    /// If replication is unhealthy, a switchover can look complete although the new primary lacks
+    /// some locks, and **a lock can get two holders**. That can happen if the primary is demoted
+    /// before a lagging replica is promoted, if a third server was made a primary just before, or
+    /// if the old primary does a full sync or briefly accepts writes after its demotion. Clients
+    /// also miss a jump of the new primary's clock that is corrected before they check it.
     pub fn restart_quarantine(mut self, on: bool) -> Self {
         self.restart_quarantine = Some(on);
         self

@@ -115,6 +115,7 @@ impl Builder {
     /// use std::time::Duration;
     ///
     /// let redlock = redquorum::Redlock::builder()
+    ///     .key_prefix("lock:")
     ///     .masters(["redis://10.0.0.1"])
     ///     .max_pause(Duration::from_secs(3))
     ///     .build()?;
@@ -180,6 +181,8 @@ impl Builder {
     ///
     /// An expired counter starts again at a value that is derived from the server's clock. Fencing
     /// tokens keep their order if the servers' clocks differ by less than the counter's life.
+    ///
+    /// The `redquorum` command raises the default if it is too short for the TTL.
     pub fn counter_life(mut self, life: Duration) -> Self {
         self.settings.counter_life = life;
         self

@@ -50,6 +50,11 @@ impl Request<Plain> {
     /// # }
     /// ```
     ///
+    /// The section's result is not stored, so a duplicate request can't get it. To allow another
+    /// run, find the marker with [`markers`](crate::Redlock::markers), and
+    /// [`unlock`](crate::Redlock::unlock) it. Do so only when the run has ended and all masters are
+    /// reachable, or the marker may come back.
+    ///
     /// Runs under one lock don't overlap, so give independent work different locks, such as one
     /// lock for each order. The name must not be empty. A lock named `j` and a lock named `{j}`
     /// share their record of runs. So a run under one of these locks also counts under the other.
