@@ -5,7 +5,7 @@ use crate::core::record::TakeStatus;
 use crate::core::{Age, ExtendReply, Grant, History, Lease, Overlaps, Quarantine, Takeover, Vote};
 
 use crate::at_millis;
-use crate::failover::{QUARANTINE, enter, takeover};
+use crate::failover::{enter, takeover};
 use crate::helpers::{Servers, granted, held, ms, set, until};
 use crate::repair::cases;
 

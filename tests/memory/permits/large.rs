@@ -17,7 +17,7 @@ async fn a_refusal_takes_two_round_trips_however_many_others_there_are() {
         holder.settled().await;
         let redlock = redlock(&masters);
         masters.iter().for_each(|master| master.delay(ms(5)));
-        let ask = async |after| {
+        let ask = async |after: u64| {
             sleep(ms(after / 2)).await;
             let began = Instant::now();
             let refused = redlock.lock("gpu").one_of(PERMITS).try_once().await;
