@@ -6,7 +6,7 @@ use std::io::Read;
 use std::path::Path;
 
 use super::Config;
-use crate::text::decode;
+use crate::text::{decode, is_unprintable};
 
 const MAX_BYTES: u64 = 1 << 20;
 
@@ -33,8 +33,12 @@ fn parse(text: &str) -> Result<Config, String> {
             before.split('\n').count(),
             before[start..].chars().count() + 1
         );
-        let cause = redact_unknown_key(error.message());
-        match text[start..].lines().next().and_then(key_of) {
+        let line = text[start..].lines().next().unwrap_or_default();
+        let mut cause = redact_unknown_key(error.message());
+        if line.contains(|c: char| !c.is_ascii() && is_unprintable(c)) {
+            cause += "; the line has an invisible character, such as a no-break space";
+        }
+        match key_of(line) {
             Some(key) => format!("{place}, `{key}`: {cause}"),
             None => format!("{place}: {cause}"),
         }

@@ -105,10 +105,11 @@ async fn an_error_in_the_file_names_line_and_setting_but_no_value() {
         ("'redis://:hunter2@a' = 1", "1: unknown field"),
         ("hunter==", "8: "),
     ] {
+        let has_invisible = line.contains('\u{a0}');
         host.write("config.toml", format!("# settings\n{line}\n"));
-        host.run("redquorum status")
-            .await
-            .gave(65, &format!("config.toml: line 2, column {expected}"))
+        let ran = host.run("redquorum status").await;
+        assert_eq!(ran.err.contains("invisible"), has_invisible, "{ran:?}");
+        ran.gave(65, &format!("config.toml: line 2, column {expected}"))
             .without("hunter");
     }
 }
