@@ -145,12 +145,19 @@ impl Overrides {
             (Variable::TlsCertFile, &mut config.tls_cert_file),
             (Variable::TlsKeyFile, &mut config.tls_key_file),
         ] {
-            if let Some(path) = self.path(variable) {
-                parse::check_exists(path).map_err(|reason| self.blame(variable, reason))?;
-                *setting = Some(path.to_owned());
-            } else if let Some(path) = setting {
-                parse::check_length(path).map_err(|reason| self.blame(variable, reason))?;
-                *path = directory.join(&*path);
+            let in_file = setting.as_ref().map(|path| directory.join(path));
+            *setting = self.path(variable).map(Path::to_owned).or(in_file);
+            let is_for_password = matches!(
+                variable,
+                Variable::PasswordFile | Variable::SentinelPasswordFile
+            );
+            if let Some(path) = setting {
+                let key = variable.flag().trim_start_matches('-');
+                let blame = |reason| match self.path(variable) {
+                    Some(_) => self.blame(variable, reason),
+                    None => self.blame(Variable::Config, format!("`{key}`: {reason}")),
+                };
+                parse::check_exists(path, is_for_password).map_err(blame)?;
             }
         }
         Ok(())

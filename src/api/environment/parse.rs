@@ -67,7 +67,7 @@ pub(super) fn config_file(path: &Path) -> Result<Config, String> {
     if path.to_string_lossy().contains("://") && !path.exists() {
         return Err("it takes a file; put URLs into --masters or REDQUORUM_MASTERS".to_owned());
     }
-    check_exists(path)?;
+    check_exists(path, false)?;
     #[cfg(feature = "config")]
     return file::read(path).map_err(|reason| format!("{}: {reason}", path.display()));
     #[cfg(not(feature = "config"))]
@@ -75,7 +75,7 @@ pub(super) fn config_file(path: &Path) -> Result<Config, String> {
 }
 
 /// Refuses a path that Linux would refuse too, so that no error quotes it.
-pub(super) fn check_length(path: &Path) -> Result<(), String> {
+fn check_length(path: &Path) -> Result<(), String> {
     match path.as_os_str().len() {
         0..MAX_PATH_LEN => Ok(()),
         length => Err(format!(
@@ -84,14 +84,23 @@ pub(super) fn check_length(path: &Path) -> Result<(), String> {
     }
 }
 
-pub(super) fn check_exists(path: &Path) -> Result<(), String> {
+/// Quotes the path only if it is no URL, and if a password is not the likely mistake.
+pub(super) fn check_exists(path: &Path, is_for_password: bool) -> Result<(), String> {
     check_length(path)?;
     let Err(error) = path.metadata() else {
         return Ok(());
     };
-    Err(match path.to_str().and_then(stray::find) {
-        Some(stray) => format!("there is no file {path:?}, and that name has {stray}; {REMEDY}"),
-        None => format!("the file {path:?} can't be used: {error}"),
+    let text = path.to_string_lossy();
+    let may_be_secret = is_for_password || text.contains(":/");
+    Err(match (stray::find(&text), may_be_secret) {
+        (Some(stray), true) => format!("there is no such file, and its name has {stray}; {REMEDY}"),
+        (Some(stray), false) => {
+            format!("there is no file {path:?}, and that name has {stray}; {REMEDY}")
+        }
+        (None, true) => format!(
+            "the file can't be used: {error}; give the path of a file, and not a password or a URL"
+        ),
+        (None, false) => format!("the file {path:?} can't be used: {error}"),
     })
 }
 

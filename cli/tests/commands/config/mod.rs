@@ -232,3 +232,29 @@ async fn files_in_utf_16_are_read() {
         host.run("redquorum run a -- true").await.gave(0, "");
     }
 }
+
+#[tokio::test]
+async fn a_password_in_place_of_a_file_is_not_shown() {
+    let host = Host::with_config("password-file = 'hunter2'");
+    for (command, source) in [
+        ("redquorum status", "REDQUORUM_CONFIG: `password-file`"),
+        (
+            "redquorum status --password-file hunter2",
+            "--password-file",
+        ),
+        (
+            "REDQUORUM_PASSWORD_FILE='hunter2 ' redquorum status",
+            "REDQUORUM_PASSWORD_FILE",
+        ),
+        (
+            "redquorum status -c '' --sentinel-password-file /hunter2",
+            "--sentinel-password-file",
+        ),
+        (
+            "redquorum status -c '' --tls-ca-file redis://:hunter2@a",
+            "--tls-ca-file",
+        ),
+    ] {
+        host.run(command).await.gave(65, source).without("hunter2");
+    }
+}
