@@ -24,7 +24,9 @@ async fn a_long_minimum_hold_works_as_soon_as_status_is_healthy() {
     let nightly = "redquorum run nightly --wait 0s --min-hold 23h -- echo done";
     host.run(nightly).await.gave(0, "done");
     host.run(nightly).await.gave(75, "").without("done");
-    host.run("redquorum who nightly").await.gave(0, "22h 59m");
+    host.run("redquorum who nightly")
+        .await
+        .gave(0, "another 23 h");
     host.run("redquorum run other --wait 0s -- echo done")
         .await
         .gave(0, "done");

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 const PERMITS: usize = 1_000;
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_takes_two_round_trips_however_many_others_there_are() {
+async fn other_refusals_make_none_slower() {
     for requests in [1, 2, 64] {
         let masters = masters::<3>();
         let holder = redlock(&masters);
@@ -22,9 +22,14 @@ async fn a_refusal_takes_two_round_trips_however_many_others_there_are() {
             let began = Instant::now();
             let refused = redlock.lock("gpu").one_of(PERMITS).try_once().await;
             assert!(refused.unwrap_err().is_busy());
-            assert!(began.elapsed() <= ms(20), "{:?}", began.elapsed());
+            began.elapsed()
         };
-        join_all((0..requests).map(ask)).await;
+        let mut times = join_all((0..requests).map(ask)).await;
+        times.sort();
+        // The attempt and the search take a round trip each. Once a second, a request also reads the
+        // holder's key, for its message.
+        assert_eq!(times.pop(), Some(ms(30)));
+        assert!(times.iter().all(|time| *time <= ms(20)), "{times:?}");
     }
 }
 

@@ -10,9 +10,6 @@ use crate::master::redis::route::endpoint::display_address;
 use crate::runtime::flush;
 use crate::runtime::log::{self, log, text};
 
-const EXPECTED: &str =
-    "write only the URL, as in redis://:password@host:6379, or rediss:// for TLS";
-
 /// The maximum length of a URL in bytes. It leaves room for a signed token as the password.
 const LONGEST_URL: usize = 64 * 1024;
 
@@ -120,7 +117,7 @@ fn open_client(url: &str) -> Result<(Client, Vec<String>), String> {
         return Err("the URL is empty; look for an unset variable or a doubled comma".into());
     }
     check_text(url)?;
-    let unreadable = |error| format!("{}; {EXPECTED}", without_detail(&error));
+    let unreadable = |error| format!("{}; {}", without_detail(&error), example(url));
     let info = url.into_connection_info().map_err(unreadable)?;
     if !info.addr().is_supported() {
         return Err("this kind of address is not supported here".into());
@@ -128,7 +125,7 @@ fn open_client(url: &str) -> Result<(Client, Vec<String>), String> {
     if info.redis_settings().db() < 0 {
         return Err("the database number is negative".into());
     }
-    let parsed = parse_redis_url(url).ok_or(EXPECTED)?;
+    let parsed = parse_redis_url(url).ok_or(example(url))?;
     let mut unknown_parameters = Vec::new();
     for (name, value) in parsed.query_pairs() {
         if !check_parameter(&info, &name, &value)? {
@@ -148,7 +145,7 @@ fn open_client(url: &str) -> Result<(Client, Vec<String>), String> {
 
 /// The value of `?restart_quarantine=`, the only setting that a URL can have.
 fn quarantine_parameter(url: &str) -> Result<Option<bool>, &'static str> {
-    let parsed = parse_redis_url(url).ok_or(EXPECTED)?;
+    let parsed = parse_redis_url(url).ok_or(example(url))?;
     let mut setting = None;
     for (_, value) in parsed.query_pairs().filter(|(name, _)| is_quarantine(name)) {
         let Ok(is_on) = value.to_ascii_lowercase().parse::<bool>() else {
@@ -170,9 +167,19 @@ fn is_quarantine(parameter: &str) -> bool {
         .eq_ignore_ascii_case("restart_quarantine")
 }
 
+/// The remedy for a malformed URL. Users copy the example, so it must keep TLS.
+fn example(url: &str) -> &'static str {
+    let url = url.to_ascii_lowercase();
+    if url.starts_with("rediss") || url.starts_with("valkeys") {
+        "write only the URL, as in rediss://:password@host:6379"
+    } else {
+        "write only the URL, as in redis://:password@host:6379, or rediss:// for TLS"
+    }
+}
+
 /// Finds the mistakes that the parser would accept, so that part of a password could become the
 /// host, and be shown in errors. The parser also names the wrong crate's features for TLS.
-fn check_text(url: &str) -> Result<(), &'static str> {
+fn check_text(url: &str) -> Result<(), String> {
     let Some((scheme, rest)) = url.split_once("://") else {
         return Ok(());
     };
@@ -184,7 +191,8 @@ fn check_text(url: &str) -> Result<(), &'static str> {
         "rediss" | "valkeys" if !speaks_tls => {
             return Err(
                 "rediss:// needs a feature of redquorum: tls-rustls-no-provider if the program \
-                 already uses rustls, or else tls-rustls or tls-native-tls",
+                 already uses rustls, or else tls-rustls or tls-native-tls"
+                    .into(),
             );
         }
         "redis" | "rediss" | "valkey" | "valkeys" => {}
@@ -195,13 +203,14 @@ fn check_text(url: &str) -> Result<(), &'static str> {
     if tail.contains('@') {
         Err(
             "there is an @ after a /, ? or #; percent-encode these in the user name, password and parameters \
-             (%40, %2F, %3F, %23)",
+             (%40, %2F, %3F, %23)".into(),
         )
     } else if !host.chars().all(|c| is_host_char(c) || ":[]".contains(c)) {
-        Err(
+        Err(format!(
             "the host has a character that is not allowed in host names; give each master its own \
-             URL with one host, without variables or quotes",
-        )
+             URL with one host, without variables or quotes, and {}",
+            example(url)
+        ))
     } else {
         Ok(())
     }
