@@ -30,7 +30,7 @@ async fn a_password_file_is_named_by_flag_variable_or_config_file() {
             "redquorum -c etc/config.toml {flag} missing status"
         ))
         .await
-        .gave(65, "missing");
+        .gave(65, "-file: the file can't be used: No such file");
     }
     let without_colon = format!("redquorum -v status -m redis://hunter@{}", fleet[0].addr());
     host.run(&without_colon)

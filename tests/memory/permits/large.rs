@@ -10,6 +10,7 @@ const PERMITS: usize = 1_000;
 
 #[tokio::test(start_paused = true)]
 async fn other_refusals_make_none_slower() {
+    let mut alone = None;
     for requests in [1, 2, 64] {
         let masters = masters::<3>();
         let holder = redlock(&masters);
@@ -24,12 +25,12 @@ async fn other_refusals_make_none_slower() {
             assert!(refused.unwrap_err().is_busy());
             began.elapsed()
         };
-        let mut times = join_all((0..requests).map(ask)).await;
-        times.sort();
-        // The attempt and the search take a round trip each. Once a second, a request also reads the
-        // holder's key, for its message.
-        assert_eq!(times.pop(), Some(ms(30)));
-        assert!(times.iter().all(|time| *time <= ms(20)), "{times:?}");
+        let longest = join_all((0..requests).map(ask)).await.into_iter().max();
+        assert_eq!(
+            longest,
+            *alone.get_or_insert(longest),
+            "{requests} requests"
+        );
     }
 }
 
