@@ -153,12 +153,17 @@ impl Fleet {
             waiting.clear();
             for server in &self.servers {
                 let queued = inspect::ask::<Vec<String>>(&server.url(), &members).await;
-                // A holder that has queued stays first until it releases.
+                // A holder that has queued keeps its entry until it releases. That is not always the
+                // first, because each client has its own estimate of the masters' clocks. But behind a
+                // minimum hold or a ticket, a later entry of the same process is a new request.
                 let token = inspect::ask::<String>(&server.url(), &value).await;
-                let is_holder =
-                    |process: &String| token.contains(process.trim_start_matches("redquorum:"));
-                let holders = usize::from(queued.first().is_some_and(is_holder));
-                waiting.extend(queued.into_iter().skip(holders));
+                let is_left_behind = token.ends_with("-kept") || token.ends_with("-ticket");
+                for (index, process) in queued.into_iter().enumerate() {
+                    let wrote_key = token.contains(process.trim_start_matches("redquorum:"));
+                    if !wrote_key || is_left_behind && index > 0 {
+                        waiting.insert(process);
+                    }
+                }
             }
             waiting.len() == processes
         })
