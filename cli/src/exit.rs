@@ -13,6 +13,7 @@ use redquorum::{AdminError, ConfigError, LockError};
 use rustix::io::Errno;
 use thiserror::Error;
 
+use crate::name::Name;
 use crate::resources::Shortage;
 
 /// The section of `--help` on exit statuses.
@@ -52,16 +53,16 @@ pub enum Exit {
     #[error(
         "{0:?} is held by the `redquorum run` that started this one, so waiting would deadlock; locks are not reentrant"
     )]
-    Nested(String),
+    Nested(Name),
     /// The lock's name, and a description of the run.
     #[error("{0:?} has already run {1}, or is running; `redquorum who` shows its marker")]
-    AlreadyRan(String, String),
+    AlreadyRan(Name, String),
     /// Like `AlreadyRan`, but with `--done-exit-code`, which requires that the run has succeeded.
     #[error("{0:?} has already run {1}; `redquorum who` shows its marker")]
-    Done(String, String),
+    Done(Name, String),
     /// The lock's name, a description of the run, and the label of the host that is running it.
     #[error("{0:?} is running {1} on {2}, and has not succeeded yet")]
-    Running(String, String, String),
+    Running(Name, String, String),
     #[error("{0}")]
     Blocked(String),
     #[error(transparent)]

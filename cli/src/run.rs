@@ -15,6 +15,7 @@ use crate::held::Held;
 use crate::job::{
     self, FENCING_TOKEN, FinishedJob, Job, Limits, PERMIT, ProgramEnd, Release, SignalTarget,
 };
+use crate::name::Name;
 use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
@@ -174,14 +175,14 @@ impl Run {
         let held = tokio::select! {
             held = self.acquire(&redlock, once, wait) => held,
             never = blocked => match never {},
-            () = wanted.until_deadlocked() => Err(Exit::Nested(self.name.clone())),
+            () = wanted.until_deadlocked() => Err(Exit::Nested(Name::new(self.name.as_bytes()))),
             never = wanted.report_wait(is_endless, self.quiet, output) => match never {},
             signal = signals.next_fatal() => Err(Exit::Signal(signal)),
         };
         let held = match (held, once) {
             (Err(Exit::Lock(error)), Some(once)) if is_refusal(&error) => Err(tokio::select! {
                 exit = once.explain_refusal(&redlock, error) => exit,
-                () = wanted.until_deadlocked() => Exit::Nested(self.name.clone()),
+                () = wanted.until_deadlocked() => Exit::Nested(Name::new(self.name.as_bytes())),
                 signal = signals.next_fatal() => Exit::Signal(signal),
             }),
             (held, _) => held,

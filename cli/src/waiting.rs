@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 use crate::events;
 use crate::exit::names_cause_of_quarantine;
 use crate::locks::{FOREIGN, holder_names, master_faults};
+use crate::name::Name;
 use crate::once::OnceJob;
 use crate::output::Output;
 
@@ -102,7 +103,8 @@ impl WantedLock<'_> {
         let mut print = |text: &str, fingerprint: String| {
             if fingerprint != last {
                 last = fingerprint;
-                output.message("notice", format!("waiting for {:?}: {text}", self.name));
+                let name = Name::new(self.name.as_bytes());
+                output.message("notice", format!("waiting for {name:?}: {text}"));
             }
         };
         sleep(FIRST_NOTICE_DELAY).await;

@@ -123,7 +123,7 @@ impl Who {
         let mut lines = describe(shown);
         if !others.is_empty() {
             lines.push(format!(
-                "and {} more; `redquorum list --markers {}` shows all",
+                "and {} more; `redquorum list --markers {}` with the same settings shows all",
                 others.len(),
                 quote_name(self.name.as_bytes())
             ));

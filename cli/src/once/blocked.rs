@@ -64,7 +64,7 @@ impl OnceJob<'_> {
             match state {
                 Ok(RunState::AlreadyRan) => return self.already_ran(),
                 Ok(RunState::Running(owner)) => {
-                    return Exit::Running(self.lock.to_owned(), self.describe_run(), owner);
+                    return Exit::Running(self.name(), self.describe_run(), owner);
                 }
                 _ if !is_last => sleep(POLL_INTERVAL).await,
                 state => break state,
@@ -80,7 +80,7 @@ impl OnceJob<'_> {
             Ok((_, None)) => error.to_string(),
             Err(unread) => format!("{error}; can't tell by what: {unread}"),
         };
-        let lock = self.lock;
+        let lock = self.name();
         let scope = self.describe_run();
         Exit::Blocked(format!(
             "{lock:?} is blocked, and did not start {scope}: {cause}"
@@ -104,7 +104,7 @@ impl OnceJob<'_> {
             if tokens.iter().any(|token| earlier.contains(token))
                 && let Some(obstacle) = self.describe_obstacle(&state)
             {
-                let lock = self.lock;
+                let lock = self.name();
                 let scope = self.describe_run();
                 let text = format!("{lock:?} is blocked, and waits to run {scope}; {obstacle}");
                 output.message_with_reason("notice", text, Some(BLOCKED));

@@ -23,7 +23,7 @@ impl OnceJob<'_> {
         Err(Exit::Blocked(format!(
             "{:?} may still be running {}, or have failed, because {writer} started it without \
              --until-success; use that flag on every host",
-            self.lock,
+            self.name(),
             self.describe_run(),
         )))
     }

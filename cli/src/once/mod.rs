@@ -15,6 +15,7 @@ use redquorum::{Fenced, Kind, Once, Request, marker};
 
 pub use self::started::StartedRun;
 use crate::exit::Exit;
+use crate::name::Name;
 use crate::settings::{Settings, duration};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -141,6 +142,11 @@ impl<'a> OnceJob<'a> {
         }
     }
 
+    /// The lock's name for messages, in the form that `who` accepts.
+    fn name(&self) -> Name {
+        Name::new(self.lock.as_bytes())
+    }
+
     fn describe_run(&self) -> String {
         match self.schedule {
             Schedule::Named(name) => format!("for {name:?}"),
@@ -149,7 +155,7 @@ impl<'a> OnceJob<'a> {
     }
 
     fn already_ran(&self) -> Exit {
-        let (lock, run) = (self.lock.to_owned(), self.describe_run());
+        let (lock, run) = (self.name(), self.describe_run());
         if self.flags.done_exit_code.is_some() {
             Exit::Done(lock, run)
         } else {

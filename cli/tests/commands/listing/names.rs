@@ -86,3 +86,17 @@ async fn a_name_that_is_too_long_for_a_lock_is_refused_briefly_before_any_read()
     }
     assert_eq!(fleet[0].calls(&["scan", "pttl"]).await, 0);
 }
+
+#[tokio::test]
+async fn who_accepts_the_name_that_run_prints() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    for name in [r"App\Job", "say \"hi\"", "a\tb", "a\u{200d}b"] {
+        let run = format!("redquorum run {} --once v1 -- true", quoted(name));
+        host.run(&run).await.gave(0, "");
+        let said = host.run(&run).await.gave(75, "has already run").err;
+        let (_, rest) = said.split_once('"').unwrap();
+        let (printed, _) = rest.split_once("\" has already run").unwrap();
+        let who = format!("redquorum who {}", quoted(printed));
+        host.run(&who).await.gave(0, "marker of a run");
+    }
+}
