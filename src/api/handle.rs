@@ -14,6 +14,7 @@ use crate::api::guard::Guard;
 use crate::error::LeaseTooShort;
 use crate::lease::{ExtensionFaults, LeaseState, LossReason, deadline, reserve};
 use crate::runtime::log::log;
+use crate::settings::timing::LOSS_MARGIN;
 
 /// A handle to the *lease* of a lock: the time for which the holder may rely on the lock. Each
 /// section gets a handle as its argument. A handle can't release the lock.
@@ -134,10 +135,15 @@ impl LeaseHandle {
     /// increase this time.
     #[doc(alias = "validity_time")]
     pub fn remaining(&self) -> Duration {
-        self.leases()
-            .map(|lease| lease.remaining())
-            .min()
-            .unwrap_or_default()
+        // A section does this at each poll. So the two system calls, for the fork and the clock, are
+        // made once for all leases.
+        let masters = self.lease.masters();
+        if masters.is_forked() {
+            return Duration::ZERO;
+        }
+        let leases = self.leases().map(|state| state.lease());
+        let first_to_end = leases.min_by_key(|lease| lease.deadline());
+        first_to_end.map_or(Duration::ZERO, |lease| lease.validity(masters.clock.now()))
     }
 
     /// Whether the lease has time left, and no loss of the lock is known.
@@ -228,6 +234,9 @@ impl LeaseHandle {
 
     /// Why the lock is not held any more; `None` while the lock is held.
     pub fn loss(&self) -> Option<LossReason> {
+        if self.remaining() > LOSS_MARGIN {
+            return None;
+        }
         self.leases().find_map(|lease| lease.loss())
     }
 
