@@ -96,3 +96,41 @@ impl Drop for Entry<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::{MemoryMaster, Redlock};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_certain_search_from_after_the_attempt_is_shared() {
+        let builder = Redlock::builder().memory_masters(&[MemoryMaster::new("a")]);
+        let guard = builder.build().unwrap().lock("a").await.unwrap();
+        let masters = guard.lease_state().masters();
+        let search = |earliest, number, is_certain| {
+            let finding = async move {
+                sleep(Duration::from_millis(10)).await;
+                FreePermits {
+                    numbers: vec![number],
+                    is_certain,
+                }
+            };
+            let name = (Arc::from(*b"gpu"), 64);
+            share(masters, name, earliest, Duration::from_secs(1), finding)
+        };
+        for (is_after, is_certain, expected) in
+            [(true, true, 1), (false, true, 2), (true, false, 2)]
+        {
+            let before = SearchNumber::next(masters);
+            let second = async {
+                let now = SearchNumber::next(masters);
+                search(if is_after { before } else { now }, 2, true).await
+            };
+            let (_, found) = tokio::join!(biased; search(before, 1, is_certain), second);
+            assert_eq!(*found, [expected]);
+            assert!(lock(&masters.permit_searches.latest).is_empty());
+        }
+    }
+}

@@ -35,7 +35,7 @@ async fn other_refusals_make_none_slower() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_request_is_refused_by_a_search_from_before_it() {
+async fn a_permit_that_is_freed_during_a_shared_search_is_found() {
     for freed_after in (0..30).map(ms) {
         let masters = masters::<3>();
         let holder = redlock(&masters);
