@@ -112,6 +112,8 @@ fn a_worker_drops_its_copies() {
         let (lock, runtime) = copied.take().unwrap();
         assert!(lock.loss().is_some() && lock.lost_token().is_cancelled());
         assert!(lock.lost().now_or_never().is_some());
+        let lease = lock.lease();
+        assert!(!lease.is_valid() && lease.loss().is_some());
         let recorder = DebuggingRecorder::new();
         let extended = with_local_recorder(&recorder, || lock.extend(LONG_TTL).now_or_never());
         assert!(matches!(extended, Some(Err(ExtendError::Lost { .. }))));

@@ -280,6 +280,24 @@ async fn s11_a_section_keeps_all_locks_and_ends_with_the_loss_of_any() {
     }
 }
 
+/// Nothing awaits the loss here, so only the handle's own look at the clock can find it.
+#[tokio::test(start_paused = true)]
+async fn s11_a_handle_reports_the_loss_just_before_the_first_deadline() {
+    for count in [1, 2, 64] {
+        let masters = masters::<3>();
+        let names = Vec::from_iter((0..count).map(|number| format!("lock:{number}")));
+        let request = redlock(&masters).lock_all(&names).ttl(ms(2_000));
+        let guards = request.await.unwrap();
+        let first_to_end = guards[count - 1].extend(ms(1_000)).await.unwrap();
+        let lease = guards.lease();
+        assert_eq!(lease.remaining(), first_to_end);
+        sleep(first_to_end - ms(10)).await;
+        assert!(lease.loss().is_none());
+        sleep(ms(7)).await;
+        assert_matches!(lease.loss(), Some(LossReason::Expired));
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn sections_longer_than_the_ttl_do_not_starve_it() {
     let redlock = redlock(&masters::<1>());
