@@ -159,6 +159,11 @@ impl LocalQueues {
         })
     }
 
+    /// See [`LocalQueue::on_changed`].
+    pub(crate) fn on_changed(&self, client: ClientName, master: usize, key: &[u8]) {
+        self.with_queue(key, |queue| queue.on_changed(client, master));
+    }
+
     /// See [`LocalQueue::on_reminded`].
     pub(crate) fn on_reminded(&self, client: ClientName, key: &[u8]) -> bool {
         self.notify(key, |queue, _| queue.on_reminded(client))

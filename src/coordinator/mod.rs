@@ -417,6 +417,7 @@ struct NotificationRouter {
 impl Listener for NotificationRouter {
     fn on_changed(&self, key: &[u8]) {
         self.watches.on_changed(self.master, key);
+        self.local_queues.on_changed(self.name, self.master, key);
     }
 
     fn on_all_changed(&self) {

@@ -87,6 +87,10 @@ impl Advice {
         matches!(self, Self::Wait { position, .. } if position == Position::Behind)
     }
 
+    pub(crate) fn is_unannounced(self) -> bool {
+        matches!(self, Self::Wait { position, .. } if position == Position::Unannounced)
+    }
+
     /// Reads a reply of `queue/join.lua`.
     pub(super) fn parse(reply: &[i64]) -> Option<Self> {
         let (position, millis) = match *reply {

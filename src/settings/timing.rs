@@ -359,6 +359,10 @@ pub(crate) const REACTION_TIME: Duration = ms(400);
 /// The longest pause between the polls of a first waiter whose holder will not call it.
 pub(crate) const LONGEST_UNANNOUNCED_POLL: Duration = ms(200);
 
+/// The least time between two requests of such a waiter for a report of the key's next change. Each
+/// report can cost an attempt, its release and a join.
+pub(crate) const WATCH_INTERVAL: Duration = ms(100);
+
 /// A waiter corrects its time of arrival if its estimate of the masters' clocks changes by more than
 /// this, as when it has first read them, or they were set.
 pub(crate) const ARRIVAL_TOLERANCE: Duration = ms(20);

@@ -25,7 +25,8 @@ pub(super) struct Heard {
     advice: SmallVec<[Option<Advice>; 5]>,
     /// The calls, by a reply or by a message.
     calls: SmallVec<[Call; 5]>,
-    /// The masters whose message may be meant for an earlier request of this process.
+    /// The masters whose message may be meant for an earlier request of this process, or may not mean
+    /// that the lock is free.
     doubtful: MasterSet,
     is_fair: bool,
     /// The time since a quorum had answered.
@@ -82,6 +83,9 @@ impl Heard {
             };
             let message = messages.latest.iter().find(|call| call.master == master);
             heard.add(master, (advice, now.since(replied)), message, lead);
+            if messages.changed.contains(master) {
+                heard.add_change(master, limits.has_attempt_limit());
+            }
         }
         heard
     }
@@ -128,6 +132,24 @@ impl Heard {
             number,
             age,
         }));
+    }
+
+    /// Adds a master's report that the key has changed. Behind a holder that calls nobody, that is
+    /// as good as a call. But it may also be an extension, so a request with `few_attempts` doubts it.
+    fn add_change(&mut self, master: usize, few_attempts: bool) {
+        let has_called = self.calls.iter().any(|call| call.master == master);
+        if has_called || !self.advice[master].is_some_and(Advice::is_unannounced) {
+            return;
+        }
+        if self.is_fair || few_attempts {
+            self.doubtful.insert(master);
+        } else {
+            self.calls.push(Call {
+                master,
+                number: 0,
+                age: Duration::ZERO,
+            });
+        }
     }
 
     /// Decides what to do now. Behind a holder that calls nobody, the first waiter polls after
@@ -181,6 +203,12 @@ impl Heard {
     pub(super) fn is_behind(&self) -> bool {
         let others = self.select(|advice| advice.is_some_and(|advice| !advice.is_behind()));
         !self.is_quorum(others)
+    }
+
+    /// Whether the waiter is first, and no quorum will call it when the holder releases.
+    pub(super) fn is_unannounced(&self) -> bool {
+        let silent = self.select(|advice| advice.is_some_and(Advice::is_unannounced));
+        self.quorum.is_blocked_by(silent.len())
     }
 
     /// The permit for which each master has called.

@@ -25,7 +25,7 @@ use crate::round;
 use crate::round::replies::Replies;
 use crate::settings::timing::{
     ARRIVAL_TOLERANCE, JOIN_TIMEOUT, LONGEST_UNANNOUNCED_POLL, POLL_INTERVAL, REACTION_TIME,
-    WAKE_REACTION,
+    WAKE_REACTION, WATCH_INTERVAL,
 };
 
 /// The approximate limit on a process's polls per second, each of which costs a master eight commands.
@@ -35,6 +35,9 @@ const MAX_POLLS_PER_SECOND: u32 = 1_500;
 /// The longest poll interval, in units of [`POLL_INTERVAL`]. The factor must stay below ten,
 /// because a master's queue expires after ten intervals without a poll.
 const LONGEST_POLL_FACTOR: u32 = 8;
+
+/// A process that waits for many locks watches each one this much less often than it may poll it.
+const POLLS_PER_WATCH: u32 = 10;
 
 /// After this many calls in a row that did not lead to the lock, the waiter pauses before it joins.
 const MOST_FUTILE_CALLS: u32 = 3;
@@ -48,6 +51,10 @@ pub(super) struct Waiter<'a> {
     arrival: Option<(Instant, u64)>,
     /// How often a quorum has called the request since the masters last told it to wait.
     futile_calls: u32,
+    /// How often the request has joined again without a call.
+    polls: u32,
+    /// When the request may next [watch](Self::watch) the key.
+    next_watch: Instant,
     /// How long a quorum took to answer the last join, rounded up.
     round_trip: Duration,
     /// The last attempt found no quorum, so there is no holder to wait for.
@@ -77,6 +84,8 @@ impl<'a> Waiter<'a> {
             progress,
             arrival: None,
             futile_calls: 0,
+            polls: 0,
+            next_watch: Instant::now(),
             round_trip: Duration::ZERO,
             lacks_quorum: false,
             doubts_key: false,
@@ -110,7 +119,7 @@ impl<'a> Waiter<'a> {
     async fn until_called(&mut self, place: &Place) -> Option<Trigger> {
         let masters = &self.target.masters;
         let mut is_untried = self.progress.attempts() == 0;
-        let (mut polls, mut was_stuck) = (0, false);
+        let mut was_stuck = false;
         loop {
             // 1. Wait behind the other tasks of this process. Only the first talks to the masters.
             match place.turn().await {
@@ -148,7 +157,7 @@ impl<'a> Waiter<'a> {
             }
 
             // 3. Sleep until a quorum has called, or it is time to join again.
-            match self.await_calls(place, &mut replies, polls).await {
+            match self.await_calls(place, &mut replies).await {
                 Outcome::Called(callers) => {
                     // If the attempt succeeds, nobody reads this count again.
                     self.futile_calls += 1;
@@ -166,8 +175,9 @@ impl<'a> Waiter<'a> {
                 // Only an attempt can show whether the other masters would grant the lock. And waiters
                 // that reach those masters may need the calls that this one is blocking.
                 Outcome::JoinAgain { is_stuck: true } if was_stuck => return None,
-                Outcome::JoinAgain { is_stuck } => (polls, was_stuck) = (polls + 1, is_stuck),
+                Outcome::JoinAgain { is_stuck } => was_stuck = is_stuck,
             }
+            self.polls = self.polls.saturating_add(1);
         }
     }
 
@@ -213,9 +223,10 @@ impl<'a> Waiter<'a> {
     }
 
     /// Collects calls and late replies. `calls.rs` decides what they mean.
-    async fn await_calls(&mut self, place: &Place, replies: &mut Replies, polls: u32) -> Outcome {
+    async fn await_calls(&mut self, place: &Place, replies: &mut Replies) -> Outcome {
         let began = Instant::now();
-        let poll_delay = self.poll_delay(polls);
+        let poll_delay = self.poll_delay(self.polls);
+        let mut watch = None;
         loop {
             let Some(calls) = place
                 .with_queue(|queue| queue.calls(place.arrival()))
@@ -225,7 +236,7 @@ impl<'a> Waiter<'a> {
             };
             let heard = Heard::of(replies, &calls, &self.progress.limits, began.elapsed());
             self.progress.record_behind(heard.is_behind());
-            let time = match heard.next(poll_delay) {
+            let mut time = match heard.next(poll_delay) {
                 Next::Try(callers) => {
                     if let Access::OneOf(_) = self.access {
                         place.with_queue(|queue| queue.accept(heard.permits(), heard.promised()));
@@ -253,6 +264,13 @@ impl<'a> Waiter<'a> {
                 self.futile_calls = 0;
                 place.with_queue(|queue| queue.record_busy(time));
             }
+            if heard.is_unannounced() && watch.is_none() && !matches!(self.access, Access::OneOf(_))
+            {
+                match self.next_watch - Instant::now() {
+                    Duration::ZERO => watch = Some(self.watch()),
+                    left => time = time.min(left),
+                }
+            }
             tokio::select! {
                 biased;
                 () = place.woken() => {}
@@ -260,6 +278,18 @@ impl<'a> Waiter<'a> {
                 () = sleep(time) => {}
             }
         }
+    }
+
+    /// Asks the masters to report the key's next change (`CLIENT TRACKING`). Another library calls
+    /// nobody, and if it asks again right after each release, no poll finds the lock free.
+    ///
+    /// The commands are sent only while the result lives.
+    fn watch(&mut self) -> Box<Replies> {
+        let interval = WATCH_INTERVAL.max(POLLS_PER_WATCH * self.shortest_poll());
+        self.next_watch = Instant::now() + interval;
+        let Target { masters, key, .. } = self.target;
+        let read = Command::new(Action::Check, key.clone(), Token::none(false));
+        Box::new(Replies::send_to(masters.with_tracking(), masters, &read))
     }
 
     /// Takes one of the permits that the masters have named as free for this process.

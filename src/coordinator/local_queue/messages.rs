@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Access, HeadState, LocalQueue};
+use crate::core::MasterSet;
 use crate::format::token::ClientName;
 
 /// The masters' messages since the head's last join.
@@ -12,6 +13,8 @@ use crate::format::token::ClientName;
 pub(crate) struct Calls {
     /// The latest call of each master, oldest first.
     pub(crate) latest: Vec<Call>,
+    /// The masters that have reported a change of the key.
+    pub(crate) changed: MasterSet,
     /// The head must join again, because it may have lost its place or be about to.
     pub(crate) must_join: bool,
 }
@@ -73,6 +76,14 @@ impl LocalQueue {
             self.wake_head();
         }
         true
+    }
+
+    /// Records a master's report to `client` that the key has changed.
+    pub(in crate::coordinator) fn on_changed(&mut self, client: ClientName, master: usize) {
+        if client == self.head.client && self.head_state == HeadState::Joined {
+            self.calls.changed.insert(master);
+            self.wake_head();
+        }
     }
 
     /// Passing on a permit that the head can't use has taken the process out of that master's queue, so

@@ -62,6 +62,30 @@ async fn a_waiter_gets_a_lock_that_is_deleted() {
     waiter.await.unwrap();
 }
 
+/// A poll leads to no attempt while the key exists, so only a report of its change can.
+#[tokio::test]
+async fn a_waiter_tries_when_the_key_of_another_library_changes() {
+    for maxmemory in ["0", "100mb"] {
+        let fleet = Fleet::start(3).await;
+        let memory = format!("CONFIG SET maxmemory {maxmemory}");
+        for master in fleet.iter() {
+            master.run(&memory).await;
+            master.run("CONFIG SET maxmemory-policy volatile-lru").await;
+            master.run("SET Plain theirs EX 3600").await;
+        }
+        let _waiter = spawn(call(Plain, &fleet.client().await));
+        until_queued(&fleet, Plain, 1).await;
+        let before = fleet[0].commandstats("set").await;
+        let tries = async || {
+            for master in fleet.iter() {
+                master.run("EXPIRE Plain 3600").await;
+            }
+            fleet[0].commandstats("set").await > before + 2
+        };
+        eventually("the waiter tries after each change", tries).await;
+    }
+}
+
 #[tokio::test]
 async fn a_waiter_is_woken_when_masters_come_back() {
     let mut fleet = Fleet::start(3).await;

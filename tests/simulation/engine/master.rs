@@ -194,7 +194,7 @@ impl Master {
     }
 
     /// Closes the connections that were killed, and sends pushes.
-    fn notify(&self, world: &World) {
+    pub(crate) fn notify(&self, world: &World) {
         let connection = |id| {
             let sessions = self.sessions.borrow();
             sessions

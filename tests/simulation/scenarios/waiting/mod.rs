@@ -9,6 +9,7 @@ mod leftovers;
 mod minimum_hold;
 mod needless_attempts;
 mod order;
+mod other_library;
 mod rates;
 mod semaphore;
 mod sick_minority;
@@ -74,6 +75,7 @@ pub(super) fn delay_newest(world: &World, delay: Duration) {
 pub(crate) fn run_everywhere(world: &World, line: &str) {
     for master in &world.masters {
         master.run(line);
+        master.notify(world);
     }
 }
 

@@ -27,12 +27,14 @@ fn p3_a_waiter_is_woken_by_a_release() {
     Room::play(|_| true, scenario);
 }
 
-/// That is how another library releases. Nobody is called, so the first waiter polls.
+/// That is how another library releases. Nobody is called, and this master reports no change, so the
+/// first waiter polls.
 #[test]
 fn p3_a_waiter_gets_a_deleted_lock_within_a_quarter_of_a_second() {
     for held_for in [10, 300, 2_000, 4_321].map(ms) {
         let scenario = async move |world: &World, room: Room| {
             let key = room.kind.key("a");
+            world.masters[0].server().options.no_tracking = true;
             world.masters[0].plant(&key, "theirs");
             let waiter = queue(room.call(&connect(world).await)).await;
             sleep(held_for).await;
@@ -100,18 +102,4 @@ fn p3_a_release_ends_a_pause() {
         served_within(room.hand_over() + ROUND_TRIP, waiter).await;
     };
     Room::play(|_| true, scenario);
-}
-
-#[test]
-fn the_extensions_of_another_library_use_up_no_attempts() {
-    play(3, async |world| {
-        run_everywhere(world, "SET a theirs PX 9000");
-        let waiter = queue(Plain.call(&connect_with(world, 2, Duration::MAX).await, "a")).await;
-        for _ in 0..10 {
-            run_everywhere(world, "PEXPIRE a 9000");
-            sleep(ms(200)).await;
-        }
-        run_everywhere(world, "DEL a");
-        served_within(ms(250), waiter).await;
-    });
 }
