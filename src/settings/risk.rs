@@ -91,7 +91,7 @@ pub enum Risk {
     /// |---|---|
     /// | `pttl` | `inspect` and `list` fail. A `fail_if_busy` request can report a free lock as busy. Before Redis 7, a lock can't be extended with a longer TTL than it was acquired with. |
     /// | `subscribe`, `publish`, `&redquorum:*` or the sorted-set commands | Waiting clients poll, and are served in no particular order. A busy client can starve the others, and readers can starve a writer. |
-    /// | `client\|tracking` or `client\|caching` | A holder notices a deleted lock only at its next extension. |
+    /// | `client\|tracking` or `client\|caching` | A holder notices a deleted lock only at its next extension. A waiter finds another library's release only by polling, so a busy client of that library can starve it. |
     /// | `client\|id` or `client\|kill` | A delayed command from a broken connection can set a released lock's key, which then stays until it expires. |
     /// | the keys that end in `}:since` | Each new process waits through the full pause of a promoted replica, however long ago the failover was. Every restart has a quarantine, even if the server saves every write. |
     /// | `mget`, `strlen` or `script\|load` | Some operations are slower. |

@@ -25,8 +25,7 @@ pub(super) struct Heard {
     advice: SmallVec<[Option<Advice>; 5]>,
     /// The calls, by a reply or by a message.
     calls: SmallVec<[Call; 5]>,
-    /// The masters whose message may be meant for an earlier request of this process, or may not mean
-    /// that the lock is free.
+    /// The masters whose message may not mean that it is this request's turn.
     doubtful: MasterSet,
     is_fair: bool,
     /// The time since a quorum had answered.
@@ -84,7 +83,7 @@ impl Heard {
             let message = messages.latest.iter().find(|call| call.master == master);
             heard.add(master, (advice, now.since(replied)), message, lead);
             if messages.changed.contains(master) {
-                heard.add_change(master, limits.has_attempt_limit());
+                heard.add_change(master);
             }
         }
         heard
@@ -134,14 +133,15 @@ impl Heard {
         }));
     }
 
-    /// Adds a master's report that the key has changed. Behind a holder that calls nobody, that is
-    /// as good as a call. But it may also be an extension, so a request with `few_attempts` doubts it.
-    fn add_change(&mut self, master: usize, few_attempts: bool) {
+    /// Adds a master's report that the key has changed. Behind a holder that calls nobody, that
+    /// counts as a call, although it may only be an extension. The master has not looked at its queue,
+    /// so a fair request must ask whether it is still the earliest.
+    fn add_change(&mut self, master: usize) {
         let has_called = self.calls.iter().any(|call| call.master == master);
         if has_called || !self.advice[master].is_some_and(Advice::is_unannounced) {
             return;
         }
-        if self.is_fair || few_attempts {
+        if self.is_fair {
             self.doubtful.insert(master);
         } else {
             self.calls.push(Call {

@@ -13,8 +13,8 @@
 //!   tries after each jittered backoff unless others are ahead, and earlier if it is called and
 //!   finds the lock free.
 //!
-//! A holder that uses another library calls nobody, so the first waiter polls after each jittered
-//! backoff. `WaitLimits::jittered_backoff` draws all these delays.
+//! A holder that uses another library calls nobody, so the first waiter watches the key, and also
+//! polls after each jittered backoff. `WaitLimits::jittered_backoff` draws all these delays.
 //!
 //! Of the tasks of one process, only the head of the local queue does all this. The other tasks
 //! sleep until their turn, except to use up a limited number of attempts, to check for an outage,

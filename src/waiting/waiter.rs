@@ -4,6 +4,9 @@
 //! master *calls* its earliest waiter (`master/scripts/queue/rule.lua`). The waiter tries when a
 //! quorum has called it. So a master that is slow, dead or full, or that keeps a dead client's key, is
 //! only a missing call.
+//!
+//! Another library's release calls nobody. So behind such a holder, the first waiter *watches* the key,
+//! and takes a master's report of a change for its call.
 
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;
@@ -226,6 +229,8 @@ impl<'a> Waiter<'a> {
     async fn await_calls(&mut self, place: &Place, replies: &mut Replies) -> Outcome {
         let began = Instant::now();
         let poll_delay = self.poll_delay(self.polls);
+        // Other libraries take no permits.
+        let can_watch = !matches!(self.access, Access::OneOf(_));
         let mut watch = None;
         loop {
             let Some(calls) = place
@@ -264,8 +269,7 @@ impl<'a> Waiter<'a> {
                 self.futile_calls = 0;
                 place.with_queue(|queue| queue.record_busy(time));
             }
-            if heard.is_unannounced() && watch.is_none() && !matches!(self.access, Access::OneOf(_))
-            {
+            if can_watch && watch.is_none() && heard.is_unannounced() {
                 match self.next_watch - Instant::now() {
                     Duration::ZERO => watch = Some(self.watch()),
                     left => time = time.min(left),

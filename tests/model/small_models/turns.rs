@@ -4,6 +4,9 @@
 //! amount. While the lock is free, each master calls its earliest waiter. A waiter tries when a
 //! quorum has called it, and joins again if that attempt fails.
 //!
+//! Another library's release calls nobody. A master reports the change of the key to its first waiter
+//! instead, which can't tell that report from the one of an extension.
+//!
 //! Commands reach a master in order, at any time. Replies and calls take no time. Nobody polls, so a
 //! state without a next step is one in which real waiters would sleep beside a free lock.
 
@@ -15,6 +18,9 @@ use super::Explore;
 
 const MASTERS: usize = 3;
 const QUORUM: usize = 2;
+
+/// A holder that uses another library.
+const FOREIGN: usize = usize::MAX;
 
 const SERVED: &str = "every live waiter is served";
 const IN_ORDER: &str = "a waiter that has joined is not overtaken by a later one";
@@ -30,6 +36,8 @@ struct Turns {
     has_hung_master: bool,
     /// The first waiter freezes once it has sent its joins.
     has_frozen_waiter: bool,
+    /// Another library has the lock at the start.
+    has_foreign_holder: bool,
     /// How often a master may drop a waiter that is only slow.
     wrong_drops: u8,
     /// How many attempts may fail. The exploration ends there.
@@ -45,6 +53,8 @@ enum Rule {
     /// A waiter that was called stays first, even if an earlier one joins.
     CallsStick,
     NeverDrops,
+    /// No waiter hears of another library's release.
+    NoReports,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
@@ -96,6 +106,8 @@ enum Step {
     Act(usize),
     Execute { waiter: usize, master: usize },
     DropFirst { master: usize },
+    ForeignExtension { master: usize },
+    ForeignRelease { master: usize },
 }
 
 impl Waiter {
@@ -111,6 +123,7 @@ impl Turns {
             arrivals: arrivals.to_vec(),
             has_hung_master: false,
             has_frozen_waiter: false,
+            has_foreign_holder: false,
             wrong_drops: 0,
             failures: 1,
             rule: Rule::Sound,
@@ -226,6 +239,15 @@ impl Turns {
         (state.wrong_drops <= self.wrong_drops).then_some(())
     }
 
+    fn release_foreign(&self, state: &mut State, index: usize) -> Option<()> {
+        let holder = &mut state.masters[index].holder;
+        holder.take_if(|holder| *holder == FOREIGN)?;
+        if self.rule != Rule::NoReports {
+            call_first(state, index);
+        }
+        Some(())
+    }
+
     fn is_over(&self, state: &State) -> bool {
         let mut waiters = state.waiters.iter().enumerate();
         waiters.all(|(number, waiter)| self.is_frozen(number) || waiter.phase == Phase::Done)
@@ -244,12 +266,26 @@ fn call_first(state: &mut State, index: usize) {
     }
 }
 
+/// The first waiter takes the report for a call, although the lock is not free.
+fn extend_foreign(state: &mut State, index: usize) -> Option<()> {
+    let master = &state.masters[index];
+    let waiter = &mut state.waiters[master.queue.first()?.0];
+    let is_news = waiter.in_flight[index].is_empty() && waiter.answers[index].is_none();
+    (master.holder == Some(FOREIGN) && waiter.phase == Phase::Waiting && is_news)
+        .then(|| waiter.answers[index] = Some(true))
+}
+
 impl Model for Turns {
     type State = State;
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
+        let master = Master {
+            holder: self.has_foreign_holder.then_some(FOREIGN),
+            queue: Vec::new(),
+        };
         vec![State {
+            masters: [(); MASTERS].map(|()| master.clone()),
             waiters: vec![Waiter::default(); self.arrivals.len()],
             ..State::default()
         }]
@@ -259,6 +295,8 @@ impl Model for Turns {
         steps.extend((0..state.waiters.len()).map(Step::Act));
         for master in self.working() {
             steps.push(Step::DropFirst { master });
+            steps.push(Step::ForeignExtension { master });
+            steps.push(Step::ForeignRelease { master });
             steps.extend((0..state.waiters.len()).map(|waiter| Step::Execute { waiter, master }));
         }
     }
@@ -269,6 +307,8 @@ impl Model for Turns {
             Step::Act(waiter) => self.act(&mut state, waiter),
             Step::Execute { waiter, master } => self.execute(&mut state, waiter, master),
             Step::DropFirst { master } => self.drop_first(&mut state, master),
+            Step::ForeignExtension { master } => extend_foreign(&mut state, master),
+            Step::ForeignRelease { master } => self.release_foreign(&mut state, master),
         }?;
         Some(state)
     }
@@ -339,6 +379,19 @@ fn s19_a_frozen_waiter_must_be_dropped() {
     };
     frozen(Rule::Sound).holds();
     frozen(Rule::NeverDrops).violates(SERVED);
+}
+
+#[test]
+fn p3_a_report_of_a_change_stands_in_for_the_call_of_another_library() {
+    let foreign = |rule| Turns {
+        has_foreign_holder: true,
+        has_hung_master: true,
+        failures: 2,
+        rule,
+        ..Turns::of(&[1, 2])
+    };
+    foreign(Rule::Sound).holds();
+    foreign(Rule::NoReports).violates(SERVED);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use redquorum::Retry;
 use redquorum_test_support::kind::Kind::{Plain, Resume};
 use tokio::time::sleep;
 
@@ -58,31 +57,23 @@ fn p3_the_reports_of_a_quorum_are_enough() {
     }
 }
 
-/// Such a request can't afford an attempt that fails or is out of turn, so it joins again first.
 #[test]
-fn p3_a_fair_request_and_one_with_few_attempts_check_a_report() {
-    for (is_fair, retry) in [
-        (true, Retry::default()),
-        (false, Retry::default().attempts(4)),
-    ] {
-        play(3, async move |world| {
-            run_everywhere(world, "SET a theirs PX 9000");
-            let request = connect(world).await.lock("a").retry(retry);
-            let request = if is_fair { request.fair() } else { request };
-            let waiter = tokio::spawn(request.into_future());
-            sleep(ms(100)).await;
-            let attempts = count(world, "SET");
-            for _ in 0..3 {
-                run_everywhere(world, "PEXPIRE a 9000");
-                sleep(ms(250)).await;
-            }
-            assert_eq!(count(world, "SET"), attempts);
-            run_everywhere(world, "DEL a");
-            sleep(3 * ROUND_TRIP).await;
-            assert!(waiter.is_finished());
-            drop(waiter.await.unwrap().unwrap());
-        });
-    }
+fn p3_a_fair_request_joins_again_before_it_acts_on_a_report() {
+    play(3, async |world| {
+        run_everywhere(world, "SET a theirs PX 9000");
+        let waiter = tokio::spawn(connect(world).await.lock("a").fair().into_future());
+        sleep(ms(100)).await;
+        for _ in 0..3 {
+            run_everywhere(world, "PEXPIRE a 9000");
+            sleep(ms(250)).await;
+        }
+        assert_eq!(count(world, "SET a "), 0);
+        run_everywhere(world, "DEL a");
+        sleep(3 * ROUND_TRIP).await;
+        assert!(waiter.is_finished());
+        drop(waiter.await.unwrap().unwrap());
+        assert_eq!(count(world, "SET a "), 1);
+    });
 }
 
 #[test]
@@ -112,7 +103,7 @@ fn p3_a_key_that_keeps_changing_costs_a_master_at_most_100_commands_a_second() {
                 sleep(ms(1)).await;
             }
             let commands = count(world, "") - before;
-            assert!(commands <= 100, "{commands}");
+            assert!((10..=100).contains(&commands), "{commands}");
         }
     });
 }
