@@ -211,9 +211,13 @@ impl LocalQueue {
         (self.keeps_order(), 1 + self.waiting.len())
     }
 
-    /// The calls for this task. `None` if it is no longer the head that has joined.
-    pub(crate) fn calls(&self, arrival: u64) -> Option<Calls> {
-        (self.is_head(arrival) && self.head_state == HeadState::Joined).then(|| self.calls.clone())
+    /// The calls for this task. `None` if it is no longer the head that has joined. Each report of a
+    /// change is returned only once.
+    pub(crate) fn read_calls(&mut self, arrival: u64) -> Option<Calls> {
+        (self.is_head(arrival) && self.head_state == HeadState::Joined).then(|| Calls {
+            changed: mem::take(&mut self.calls.changed),
+            ..self.calls.clone()
+        })
     }
 
     /// Records that the head is about to sleep outside the masters' queues.

@@ -218,8 +218,9 @@ impl From<Duration> for Wait {
 /// Any other waiting request is woken by the release, and polls once a second; with `attempts`
 /// alone, each poll is an attempt. It backs off only when no wake-up can help: if there is no
 /// quorum, or if the masters [can't wake waiters](crate::guide::servers#permissions). Behind another
-/// library's holder, the first waiter tries when the key changes, up to ten times a second. It also
-/// polls after each backoff, and at least every 200 ms.
+/// library's holder, the first waiter polls after each backoff, and at least every 200 ms. It also
+/// [watches the key](crate::guide::specification#waiting), so with `attempts` alone, a release or an
+/// extension by that holder can cost an attempt.
 ///
 /// A request that does not wait for a holder, such as [`try_once`](crate::Request::try_once),
 /// repeats an attempt after a tie or a broken connection. These settings don't limit or space those

@@ -359,9 +359,11 @@ pub(crate) const REACTION_TIME: Duration = ms(400);
 /// The longest pause between the polls of a first waiter whose holder will not call it.
 pub(crate) const LONGEST_UNANNOUNCED_POLL: Duration = ms(200);
 
-/// The least time between two requests of such a waiter for a report of the key's next change. Each
-/// report can cost an attempt, its release and a join.
+/// How often such a waiter asks for a report of the key's next change, on average.
 pub(crate) const WATCH_INTERVAL: Duration = ms(100);
+
+/// How far ahead of that schedule it may ask again after a report, so that it can join the next races.
+pub(crate) const WATCH_BURST: Duration = WATCH_INTERVAL.saturating_mul(4);
 
 /// A waiter corrects its time of arrival if its estimate of the masters' clocks changes by more than
 /// this, as when it has first read them, or they were set.

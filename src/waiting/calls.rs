@@ -27,6 +27,8 @@ pub(super) struct Heard {
     calls: SmallVec<[Call; 5]>,
     /// The masters whose message may not mean that it is this request's turn.
     doubtful: MasterSet,
+    /// The masters for whose call a report of a change stands in.
+    reported: MasterSet,
     is_fair: bool,
     /// The time since a quorum had answered.
     elapsed: Duration,
@@ -64,6 +66,7 @@ impl Heard {
             advice: SmallVec::new(),
             calls: SmallVec::new(),
             doubtful: MasterSet::EMPTY,
+            reported: MasterSet::EMPTY,
             is_fair: limits.is_fair,
             elapsed,
         };
@@ -82,10 +85,8 @@ impl Heard {
             };
             let message = messages.latest.iter().find(|call| call.master == master);
             heard.add(master, (advice, now.since(replied)), message, lead);
-            if messages.changed.contains(master) {
-                heard.add_change(master);
-            }
         }
+        heard.add_reports(messages.changed);
         heard
     }
 
@@ -133,22 +134,20 @@ impl Heard {
         }));
     }
 
-    /// Adds a master's report that the key has changed. Behind a holder that calls nobody, that
-    /// counts as a call, although it may only be an extension. The master has not looked at its queue,
-    /// so a fair request must ask whether it is still the earliest.
-    fn add_change(&mut self, master: usize) {
-        let has_called = self.calls.iter().any(|call| call.master == master);
-        if has_called || !self.advice[master].is_some_and(Advice::is_unannounced) {
+    /// Adds the masters' reports that the key has changed, which may only be an extension.
+    ///
+    /// A holder that calls nobody sends its release to all masters at once, and may ask again as soon as
+    /// they have answered. So one report stands in for all its missing calls. But no master has looked
+    /// at its queue, so a fair request must ask whether it is still the earliest.
+    fn add_reports(&mut self, changed: MasterSet) {
+        let unannounced = self.unannounced();
+        if changed.intersection(unannounced).is_empty() {
             return;
         }
         if self.is_fair {
-            self.doubtful.insert(master);
+            self.doubtful = self.doubtful.union(unannounced);
         } else {
-            self.calls.push(Call {
-                master,
-                number: 0,
-                age: Duration::ZERO,
-            });
+            self.reported = unannounced;
         }
     }
 
@@ -158,7 +157,8 @@ impl Heard {
         // Nobody extends a minimum hold, so its end is as good as a call. But a fair request must ask
         // whether an earlier one has joined meanwhile.
         let ended_hold = Some(Advice::wait(Position::HoldEnds, Duration::ZERO));
-        let mut callers = self.select(|advice| advice == ended_hold && !self.is_fair);
+        let holds = self.select(|advice| advice == ended_hold && !self.is_fair);
+        let mut callers = holds.union(self.reported);
         for call in &self.calls {
             callers.insert(call.master);
         }
@@ -207,8 +207,11 @@ impl Heard {
 
     /// Whether the waiter is first, and no quorum will call it when the holder releases.
     pub(super) fn is_unannounced(&self) -> bool {
-        let silent = self.select(|advice| advice.is_some_and(Advice::is_unannounced));
-        self.quorum.is_blocked_by(silent.len())
+        self.quorum.is_blocked_by(self.unannounced().len())
+    }
+
+    fn unannounced(&self) -> MasterSet {
+        self.select(|advice| advice.is_some_and(Advice::is_unannounced))
     }
 
     /// The permit for which each master has called.

@@ -36,6 +36,7 @@
 //! | `turn.rs` | the wait between two attempts, in the queues or in a backoff |
 //! | `waiter.rs` | a waiter's story: it joins the masters' queues, and sleeps until a quorum calls it |
 //! | `calls.rs` | the pure function that says what the masters' replies and calls mean |
+//! | `watch.rs` | has the masters report the release of a holder that uses another library |
 //! | `fair.rs` | requests that are served in order of arrival |
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `restart.rs` | starts a request again that has given its locks up, or has met an outage with `fail_if_busy` |
@@ -59,6 +60,7 @@ mod turn;
 mod undecided;
 mod verdict;
 mod waiter;
+mod watch;
 mod waves;
 
 use std::sync::Arc;

@@ -5,8 +5,8 @@
 //! quorum has called it. So a master that is slow, dead or full, or that keeps a dead client's key, is
 //! only a missing call.
 //!
-//! Another library's release calls nobody. So behind such a holder, the first waiter *watches* the key,
-//! and takes a master's report of a change for its call.
+//! Another library's release calls nobody. So behind such a holder, the first waiter watches the key
+//! (`watch.rs`), and tries when a master reports a change.
 
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::{Heard, Next};
 use super::progress::WaitProgress;
+use super::watch::Watch;
 use super::{Access, Contender, Place, Trigger, fair};
 use crate::coordinator::local_queue::{LocalQueue, Turn};
 use crate::core::{MasterSet, ReleaseRound, Vote};
@@ -28,7 +29,7 @@ use crate::round;
 use crate::round::replies::Replies;
 use crate::settings::timing::{
     ARRIVAL_TOLERANCE, JOIN_TIMEOUT, LONGEST_UNANNOUNCED_POLL, POLL_INTERVAL, REACTION_TIME,
-    WAKE_REACTION, WATCH_INTERVAL,
+    WAKE_REACTION,
 };
 
 /// The approximate limit on a process's polls per second, each of which costs a master eight commands.
@@ -38,9 +39,6 @@ const MAX_POLLS_PER_SECOND: u32 = 1_500;
 /// The longest poll interval, in units of [`POLL_INTERVAL`]. The factor must stay below ten,
 /// because a master's queue expires after ten intervals without a poll.
 const LONGEST_POLL_FACTOR: u32 = 8;
-
-/// A process that waits for many locks watches each one this much less often than it may poll it.
-const POLLS_PER_WATCH: u32 = 10;
 
 /// After this many calls in a row that did not lead to the lock, the waiter pauses before it joins.
 const MOST_FUTILE_CALLS: u32 = 3;
@@ -56,8 +54,7 @@ pub(super) struct Waiter<'a> {
     futile_calls: u32,
     /// How often the request has joined again without a call.
     polls: u32,
-    /// When the request may next [watch](Self::watch) the key.
-    next_watch: Instant,
+    watch: Watch,
     /// How long a quorum took to answer the last join, rounded up.
     round_trip: Duration,
     /// The last attempt found no quorum, so there is no holder to wait for.
@@ -88,7 +85,7 @@ impl<'a> Waiter<'a> {
             arrival: None,
             futile_calls: 0,
             polls: 0,
-            next_watch: Instant::now(),
+            watch: Watch::new(),
             round_trip: Duration::ZERO,
             lacks_quorum: false,
             doubts_key: false,
@@ -231,14 +228,16 @@ impl<'a> Waiter<'a> {
         let poll_delay = self.poll_delay(self.polls);
         // Other libraries take no permits.
         let can_watch = !matches!(self.access, Access::OneOf(_));
-        let mut watch = None;
         loop {
-            let Some(calls) = place
-                .with_queue(|queue| queue.calls(place.arrival()))
+            let Some(mut calls) = place
+                .with_queue(|queue| queue.read_calls(place.arrival()))
                 .flatten()
             else {
                 return Outcome::JoinAgain { is_stuck: false };
             };
+            if !calls.changed.is_empty() && !self.watch.take_report() {
+                calls.changed = MasterSet::EMPTY;
+            }
             let heard = Heard::of(replies, &calls, &self.progress.limits, began.elapsed());
             self.progress.record_behind(heard.is_behind());
             let mut time = match heard.next(poll_delay) {
@@ -269,11 +268,9 @@ impl<'a> Waiter<'a> {
                 self.futile_calls = 0;
                 place.with_queue(|queue| queue.record_busy(time));
             }
-            if can_watch && watch.is_none() && heard.is_unannounced() {
-                match self.next_watch - Instant::now() {
-                    Duration::ZERO => watch = Some(self.watch()),
-                    left => time = time.min(left),
-                }
+            if can_watch && heard.is_unannounced() {
+                let shortest_poll = self.shortest_poll();
+                time = time.min(self.watch.renew(self.target, shortest_poll));
             }
             tokio::select! {
                 biased;
@@ -282,18 +279,6 @@ impl<'a> Waiter<'a> {
                 () = sleep(time) => {}
             }
         }
-    }
-
-    /// Asks the masters to report the key's next change (`CLIENT TRACKING`). Another library calls
-    /// nobody, and if it asks again right after each release, no poll finds the lock free.
-    ///
-    /// The commands are sent only while the result lives.
-    fn watch(&mut self) -> Box<Replies> {
-        let interval = WATCH_INTERVAL.max(POLLS_PER_WATCH * self.shortest_poll());
-        self.next_watch = Instant::now() + interval;
-        let Target { masters, key, .. } = self.target;
-        let read = Command::new(Action::Check, key.clone(), Token::none(false));
-        Box::new(Replies::send_to(masters.with_tracking(), masters, &read))
     }
 
     /// Takes one of the permits that the masters have named as free for this process.

@@ -44,6 +44,7 @@ fn heard(words: &str) -> Heard {
         advice,
         calls,
         doubtful: MasterSet::EMPTY,
+        reported: MasterSet::EMPTY,
         is_fair: false,
         elapsed: Duration::ZERO,
     }
@@ -84,6 +85,41 @@ fn p3_a_waiter_acts_on_what_a_quorum_says() {
         ..heard("due first:1000 first:1000")
     };
     assert_eq!(doubtful.next(POLL_DELAY), Next::Confirm);
+}
+
+#[test]
+fn p3_one_report_stands_in_for_the_calls_of_a_holder_that_makes_none() {
+    let second = Duration::from_secs(1);
+    for (words, is_fair, expected) in [
+        (
+            "foreign:9 foreign:9 -",
+            false,
+            Next::Try(MasterSet::first(2)),
+        ),
+        (
+            "foreign:9 due behind:9",
+            false,
+            Next::Try(MasterSet::first(2)),
+        ),
+        ("foreign:9 foreign:9 -", true, Next::Confirm),
+        (
+            "foreign:1000 first:1000 first:1000",
+            false,
+            Next::Sleep(second),
+        ),
+        (
+            "first:9 foreign:1000 foreign:1000",
+            false,
+            Next::Sleep(POLL_DELAY),
+        ),
+    ] {
+        let mut heard = Heard {
+            is_fair,
+            ..heard(words)
+        };
+        heard.add_reports(MasterSet::only(0));
+        assert_eq!(heard.next(POLL_DELAY), expected, "{words}");
+    }
 }
 
 #[test]

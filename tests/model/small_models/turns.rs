@@ -5,7 +5,8 @@
 //! quorum has called it, and joins again if that attempt fails.
 //!
 //! Another library's release calls nobody. A master reports the change of the key to its first waiter
-//! instead, which can't tell that report from the one of an extension.
+//! instead, which can't tell that report from the one of an extension. A waiter may take one report
+//! for the calls of other masters too, which is as if the key had been extended there.
 //!
 //! Commands reach a master in order, at any time. Replies and calls take no time. Nobody polls, so a
 //! state without a next step is one in which real waiters would sleep beside a free lock.

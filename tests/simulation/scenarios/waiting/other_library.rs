@@ -42,8 +42,41 @@ fn p3_a_waiter_gets_the_lock_between_two_turns_of_another_library() {
     }
 }
 
+/// In a lost race, the other library has the key again before the waiter's attempt arrives.
 #[test]
-fn p3_the_reports_of_a_quorum_are_enough() {
+fn p3_a_waiter_that_has_lost_some_races_joins_the_next() {
+    for lost in 1..=4 {
+        play(3, async move |world| {
+            run_everywhere(world, "SET a theirs PX 9000");
+            let waiter = queue(Plain.call(&connect(world).await, "a")).await;
+            sleep(ms(2_000)).await;
+            for _ in 0..lost {
+                run_everywhere(world, "SET a theirs PX 9000");
+                sleep(3 * ROUND_TRIP).await;
+            }
+            run_everywhere(world, "DEL a");
+            served_within(3 * ROUND_TRIP / 2, waiter).await;
+        });
+    }
+}
+
+/// The other library has sent its release to all masters, and a wait for more reports would lose the race.
+#[test]
+fn p3_a_waiter_acts_on_the_first_report() {
+    play(3, async |world| {
+        run_everywhere(world, "SET a theirs PX 9000");
+        let waiter = queue(Plain.call(&connect(world).await, "a")).await;
+        sleep(ms(2_000)).await;
+        for master in &world.masters {
+            master.run("DEL a");
+        }
+        world.masters[0].notify(world);
+        served_within(3 * ROUND_TRIP / 2, waiter).await;
+    });
+}
+
+#[test]
+fn p3_a_hung_master_does_not_delay_a_report() {
     for sick in 0..3 {
         play(3, async move |world| {
             run_everywhere(world, "SET a theirs PX 9000");
@@ -90,22 +123,27 @@ fn the_extensions_of_another_library_use_up_no_attempts() {
     });
 }
 
-/// Each report leads to an attempt that fails.
+/// Each report could lead to an attempt that fails, and those of distant masters come one by one.
 #[test]
 fn p3_a_key_that_keeps_changing_costs_a_master_at_most_100_commands_a_second() {
-    play(1, async |world| {
-        run_everywhere(world, "SET a theirs PX 9000");
-        let _waiter = queue(Plain.call(&connect(world).await, "a")).await;
-        for _ in 0..4 {
-            let before = count(world, "");
-            for _ in 0..1_000 {
-                run_everywhere(world, "PEXPIRE a 9000");
-                sleep(ms(1)).await;
+    for (masters, step) in [(1, 0), (5, 0), (5, 5), (5, 12)] {
+        play(masters, async move |world| {
+            for master in 0..masters {
+                world.delay(0, master, ms(step * master.saturating_sub(2) as u64));
             }
-            let commands = count(world, "") - before;
-            assert!((10..=100).contains(&commands), "{commands}");
-        }
-    });
+            run_everywhere(world, "SET a theirs PX 9000");
+            let _waiter = queue(Plain.call(&connect(world).await, "a")).await;
+            for _ in 0..3 {
+                let before = count(world, "");
+                for _ in 0..1_000 {
+                    run_everywhere(world, "PEXPIRE a 9000");
+                    sleep(ms(1)).await;
+                }
+                let commands = count(world, "") - before;
+                assert!((10..=100).contains(&commands), "{commands}");
+            }
+        });
+    }
 }
 
 /// How many commands that begin with this word the first master has executed.
