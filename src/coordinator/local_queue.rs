@@ -22,6 +22,7 @@ use tokio::time::Instant;
 pub(crate) use self::messages::{Call, Calls};
 pub(crate) use self::task::{Access, Task};
 use super::lock_status::{LockStatus, RefusalKind};
+use crate::format::token::ClientName;
 use crate::settings::timing::{JOIN_TIMEOUT, LONGEST_LOCAL_STREAK, POLL_INTERVAL, WAKE_REACTION};
 
 /// The tasks of this process that want one lock. The queue exists while one of them wants the lock
@@ -49,6 +50,8 @@ pub(crate) struct LocalQueue {
     /// guard has outlived the lease.
     overdue_at: Instant,
     head_state: HeadState,
+    /// The name under which a head has last joined the masters' queues.
+    joined_as: Option<ClientName>,
     calls: Calls,
     /// Another process may be waiting for the lock, or this process is in the masters' queues.
     others_may_wait: bool,
@@ -129,6 +132,7 @@ impl LocalQueue {
             last_fair: None,
             overdue_at: Instant::now() + POLL_INTERVAL,
             head_state: HeadState::NotJoined,
+            joined_as: None,
             calls: Calls::default(),
             others_may_wait,
             has_met_others: others_may_wait,
@@ -209,6 +213,16 @@ impl LocalQueue {
         self.others_may_wait = true;
         self.confirm_head_is_active(JOIN_TIMEOUT);
         (self.keeps_order(), 1 + self.waiting.len())
+    }
+
+    /// Returns the name that the head must take out of the masters' queues, right behind its join. An
+    /// earlier task on other connections has kept this process's place under that name.
+    pub(crate) fn take_former_name(&mut self, arrival: u64) -> Option<ClientName> {
+        if !self.is_head(arrival) {
+            return None;
+        }
+        let former = self.joined_as.replace(self.head.client);
+        former.filter(|former| *former != self.head.client && self.keeps_order())
     }
 
     /// The calls for this task. `None` if it is no longer the head that has joined. Each report of a

@@ -10,6 +10,7 @@ use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{Access, LocalQueue, Remainder, Successor, Task, Turn};
 use crate::core::Lease;
 use crate::format::permits;
+use crate::format::token::ClientName;
 use crate::master::Command;
 
 /// A place in a local queue. Dropping it lets the next task go ahead, or else the next process.
@@ -133,16 +134,28 @@ impl Place {
                 Access::OneOf(_) => permits::permit(&self.key, number),
                 Access::Exclusive | Access::Shared => self.key.clone(),
             };
-            let leave = Command::leave(key, self.task.client);
-            for master in &self.masters.all {
-                if master.keeps_queues() || master.is_connecting() {
-                    master.send_unawaited(&leave);
-                }
-            }
+            self.send_leave(key, self.task.client);
         }
         // Another thread may have joined for the next task just before, and has now lost that entry.
         let queues = &self.masters.local_queues;
         queues.on_reminded(self.task.client, &self.key);
+    }
+
+    /// Called once the head's join is queued on all connections. See [`LocalQueue::take_former_name`].
+    pub(crate) fn finish_join(&self) {
+        let former = self.with_queue(|queue| queue.take_former_name(self.task.arrival));
+        if let Some(former) = former.flatten() {
+            self.send_leave(self.key.clone(), former);
+        }
+    }
+
+    fn send_leave(&self, key: Arc<[u8]>, name: ClientName) {
+        let leave = Command::leave(key, name);
+        for master in &self.masters.all {
+            if master.keeps_queues() || master.is_connecting() {
+                master.send_unawaited(&leave);
+            }
+        }
     }
 
     /// Calls `visit` with the lock's local queue. The queue may be gone if this task was dropped

@@ -201,7 +201,9 @@ impl<'a> Waiter<'a> {
             patience_millis: patience.as_millis() as u16,
         };
         let command = Command::new(Action::Join(join), key.clone(), Token::none(false));
-        Replies::send(masters, &command)
+        let replies = Replies::send(masters, &command);
+        place.finish_join();
+        replies
     }
 
     /// By default a process arrives anew for each of its tasks, so processes take turns. While it has a

@@ -63,8 +63,11 @@ impl LocalQueue {
     /// Records a master's call to `client`. Returns whether the head will use it, or else leave the
     /// masters' queues later.
     pub(in crate::coordinator) fn on_called(&mut self, client: ClientName, call: Call) -> bool {
-        if client != self.head.client || self.head_state == HeadState::BackingOff {
+        if self.head_state == HeadState::BackingOff {
             return false;
+        } else if client != self.head.client {
+            // If this client left now, a later process could be called before the head's join arrives.
+            return self.keeps_order();
         }
         self.others_may_wait = true;
         self.declined.clear();

@@ -81,6 +81,31 @@ async fn a_task_on_other_connections_gets_no_local_hand_over() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn p3_a_process_keeps_its_place_until_a_fair_task_on_other_connections_has_joined() {
+    for is_fair in [true, false] {
+        let (mut queue, [holder]) = queue_of(Access::Exclusive);
+        queue.begin_join();
+        assert_eq!(queue.take_former_name(0), None);
+        queue.become_holder(&holder, VALIDITY);
+        queue.enter(&Task {
+            arrival: 1,
+            client: ClientName::fresh(),
+            ..holder.clone()
+        });
+        if is_fair {
+            queue.mark_fair(1);
+        }
+        queue.choose_successor(&holder);
+        queue.leave(0);
+        assert_eq!(queue.on_called(holder.client, Call::new((0, 0))), is_fair);
+
+        queue.begin_join();
+        assert_eq!(queue.take_former_name(1), is_fair.then_some(holder.client));
+        assert_eq!(queue.take_former_name(1), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn s19_one_task_tries_out_of_turn_if_the_head_is_stuck() {
     let (mut queue, [_, _, last]) = queue_of(Access::Exclusive);
     queue.confirm_head_is_active(POLL_INTERVAL);
