@@ -417,6 +417,14 @@ impl LocalQueue {
         }
     }
 
+    /// Whether the holder's successor joins over other connections, and so may overtake the release.
+    pub(crate) fn may_be_overtaken(&self, holder: &Task) -> bool {
+        let next = self.waiting.values().next();
+        self.is_head(holder.arrival)
+            && self.keeps_order()
+            && next.is_some_and(|next| next.client != holder.client)
+    }
+
     fn has_fair_task_besides(&self, arrival: u64) -> bool {
         let next = if self.is_head(arrival) {
             self.waiting.keys().next()

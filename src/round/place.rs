@@ -185,6 +185,10 @@ impl Place {
                 ..Remainder::default()
             });
         }
+        // A join that comes first finds the lock held, so a call must follow the release.
+        if self.with_queue(|queue| queue.may_be_overtaken(&self.task)) == Some(true) {
+            self.send_leave(self.key.clone(), ClientName::NOBODY);
+        }
         self.leave(false);
         if is_permit {
             self.masters.local_queues.on_released(&self.key);

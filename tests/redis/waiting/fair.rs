@@ -1,13 +1,19 @@
 //! Fair requests across processes.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 
+use futures::FutureExt;
 use futures::future::join_all;
 use redquorum::{Redlock, Wait};
 use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
+use super::helpers::without_polls;
+use crate::runtimes::blocked::block_worker;
 use crate::support::fleet::Fleet;
+use crate::support::runtime::multi_thread;
 use crate::support::sentinels::{GROUP, Group};
 use crate::support::shards::Shards;
 use crate::support::time::{SECOND, ms};
@@ -93,6 +99,70 @@ fn p3_a_burst_on_two_runtimes_is_not_overtaken() {
         let fleet = Fleet::start(1).await;
         assert_burst_comes_first(fleet.builder(), &handles).await;
     });
+}
+
+/// The join of the next task often overtakes the release, because it takes other connections.
+#[tokio::test]
+async fn p3_fair_tasks_on_two_runtimes_need_no_poll() {
+    let fleet = Fleet::start(1).await;
+    let redlock = without_polls(&fleet).await;
+    let runtimes = [multi_thread(), multi_thread()];
+    let tasks = runtimes.iter().cycle().take(500).map(|runtime| {
+        let request = redlock.lock("a").fair().ttl(LONG_TTL).wait(Wait::Forever);
+        runtime.spawn(async { drop(request.await.unwrap()) })
+    });
+    // The runtimes take turns only if each request is made before the next.
+    let held = fleet
+        .hold(fleet.client().await.lock("a").ttl(LONG_TTL))
+        .await;
+    let mut waiters = Vec::new();
+    for (task, runtime) in tasks.zip(runtimes.iter().cycle()) {
+        waiters.push(task);
+        runtime.spawn(async {}).await.unwrap();
+    }
+    drop(held);
+    for waiter in waiters {
+        finished(waiter).await.unwrap();
+    }
+    for runtime in runtimes {
+        runtime.shutdown_background();
+    }
+}
+
+/// The process is queued under the holder's name, which the join of a later process calls.
+#[tokio::test]
+async fn p3_a_process_keeps_its_place_until_its_task_on_another_runtime_has_joined() {
+    let fleet = Fleet::start(1).await;
+    let redlock = client::connect(client::patient(fleet.builder())).await;
+    let (other, clone) = (multi_thread(), redlock.clone());
+    let connecting = other.spawn(async move { clone.masters().await.voting() });
+    assert_eq!(connecting.await.unwrap(), 1);
+    let held = redlock.lock("a").fair().ttl(LONG_TTL).await.unwrap();
+    let name = format!("redquorum:{}", &held.token()[..12]);
+    let (asks, has_asked) = oneshot::channel();
+    let next = other.spawn(async move {
+        let mut request = pin!(redlock.lock("a").fair().wait(Wait::Forever).into_future());
+        assert!((&mut request).now_or_never().is_none());
+        asks.send(()).unwrap();
+        request.await.unwrap()
+    });
+    has_asked.await.unwrap();
+    let unblock = block_worker(&other).await;
+    held.release().await.unwrap();
+
+    // Nobody waits for `b`. Once the process has left that queue, it has read both calls.
+    fleet[0].run("PERSIST {a}:queue").await;
+    fleet[0].run(&format!("ZADD {{b}}:queue 2 {name}")).await;
+    for key in ["a", "b"] {
+        fleet[0].run(&format!("PUBLISH {name} free:{key}")).await;
+    }
+    fleet.wait_until_queued("b", 0).await;
+    assert!(fleet[0].ask::<bool>("EXISTS {a}:queue").await);
+
+    drop(unblock);
+    finished(next).await.unwrap().release().await.unwrap();
+    fleet.wait_until_queued("a", 0).await;
+    other.shutdown_background();
 }
 
 #[tokio::test]
