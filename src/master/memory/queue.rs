@@ -11,6 +11,9 @@ use crate::settings::timing::{POLL_INTERVAL, REACTION_TIME};
 
 const MOST_READERS: usize = 64;
 
+/// The number that a silent call records.
+const SILENT: u16 = 1;
+
 #[derive(Default)]
 pub(super) struct Queue {
     /// Ordered by score, and then by name.
@@ -119,7 +122,9 @@ impl Queue {
                     (due.other, due.wait) = (Some(entry.process), due.wait.min(patience));
                 }
                 break;
-            } else if earlier.is_some_and(|number| !room.keys.contains(&number)) {
+            } else if room.readers.is_none()
+                && earlier.is_some_and(|number| !room.keys.contains(&number))
+            {
                 index += 1;
                 continue;
             } else if let Some(number) = number.filter(|_| Some(entry.process) == process) {
@@ -176,9 +181,9 @@ impl Entry {
         tell(self.process, b"join", number)
     }
 
-    /// Returns whether the process keeps its place. Without a key, the call only starts its time to react.
+    /// Returns whether the process keeps its place. Without a key, the call is silent.
     fn call(&mut self, key: Option<u16>, is_released: bool, now: Instant, tell: Tell<'_>) -> bool {
-        let (earlier, number) = (self.call, key.unwrap_or(0));
+        let (earlier, number) = (self.call, key.unwrap_or(SILENT));
         let is_news = earlier.is_none_or(|call| !call.is_reminder && call.number != number);
         let is_ignored = self.time_to_react(now).is_zero();
         let is_dropped = is_ignored && earlier.is_some_and(|call| call.is_reminder);

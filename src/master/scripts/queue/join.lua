@@ -109,8 +109,8 @@ redis.call('PEXPIRE', room.queue, QUEUE_TTL)
 if wanted == 0 and left == -2 then
   -- A shortcut for the usual case: an earlier writer has just been called, and nobody else.
   local first, score = next_ahead(queued)
-  local called = first and score % 2 == 0 and call_typed('ZRANGE', room.calls, '0', '1')
-  if called and called[1] == first and not called[2] then
+  local called = first and score % 2 == 0 and call_typed('ZRANGE', room.calls, '0', '1', 'WITHSCORES')
+  if called and called[1] == first and not called[3] and called[2] % 1024 ~= SILENT then
     local time_to_react = redis.call('PTTL', room.calls) - QUEUE_TTL + REACTION_TIME
     if time_to_react > 0 then
       return {BEHIND, time_to_react}

@@ -14,7 +14,8 @@
 --
 -- The *calls* are a second sorted set, with the processes that were called, reminded, or told by the
 -- reply to their join that they are due. A join deletes the earlier record of that process. A score is
--- 2048 * that time in milliseconds + 1024 for a reminder + the key's number.
+-- 2048 * that time in milliseconds + 1024 for a reminder + the key's number. A writer that keeps a
+-- reader waiting gets a *silent call*, with the number SILENT: it is told nothing, but is reminded in time.
 --
 -- join.lua, release.lua and shared/release.lua use these functions. master/memory/queue.rs follows
 -- the same rule.
@@ -25,6 +26,8 @@ local REACTION_TIME = 400
 local QUEUE_TTL = 10 * POLL_INTERVAL
 -- Further readers are called as these leave the queue.
 local MOST_READERS = 64
+-- A lock has the number 0, so the real call that follows a silent one is news.
+local SILENT = 1
 
 -- Iterates over the processes of a queue and their scores. Returns nil for an application's key (S21).
 local function members(key)
@@ -150,8 +153,8 @@ local function call_due(room, queued, caller)
 
   -- Returns whether the process keeps its place. A silent call only starts its time to react.
   local function call(member, number, is_silent)
-    local earlier = calls[member]
-    local is_news = not earlier or not earlier.is_reminder and earlier.number ~= number
+    local earlier, recorded = calls[member], is_silent and SILENT or number
+    local is_news = not earlier or not earlier.is_reminder and earlier.number ~= recorded
     local left = earlier and earlier.time + REACTION_TIME - now or REACTION_TIME
     if left <= 0 and earlier.is_reminder then
       -- If it was only frozen, this message makes it try when it wakes up, and then join again.
@@ -164,7 +167,7 @@ local function call_due(room, queued, caller)
     elseif left <= 0 then
       return remind(member, number)
     elseif is_news then
-      record(member, earlier and earlier.time or now, number)
+      record(member, earlier and earlier.time or now, recorded)
     end
     result.wait = math.min(result.wait, left)
     return true
@@ -187,7 +190,7 @@ local function call_due(room, queued, caller)
         result.other, result.wait = process, math.min(result.wait, caller.patience)
       end
       break
-    elseif earlier and not room.keys[earlier.number] then
+    elseif not readers and earlier and not room.keys[earlier.number] then
       -- It was called for a permit that this script was not given.
       number = nil
     elseif process == caller.process then
