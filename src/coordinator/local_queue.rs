@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 pub(crate) use self::messages::{Call, Calls};
@@ -50,8 +51,9 @@ pub(crate) struct LocalQueue {
     /// guard has outlived the lease.
     overdue_at: Instant,
     head_state: HeadState,
-    /// The name under which a head has last joined the masters' queues.
-    joined_as: Option<ClientName>,
+    /// The names under which this process may be in the masters' queues. Each runtime has its own, and
+    /// that of an earlier head keeps the process's place until the present one has joined.
+    names: SmallVec<[ClientName; 2]>,
     calls: Calls,
     /// Another process may be waiting for the lock, or this process is in the masters' queues.
     others_may_wait: bool,
@@ -118,6 +120,7 @@ pub(super) enum Departure {
 pub(crate) struct Remainder {
     pub(crate) others_may_wait: bool,
     pub(crate) calls: Calls,
+    pub(crate) former_names: Vec<ClientName>,
 }
 
 // Transitions that tasks make.
@@ -132,7 +135,7 @@ impl LocalQueue {
             last_fair: None,
             overdue_at: Instant::now() + POLL_INTERVAL,
             head_state: HeadState::NotJoined,
-            joined_as: None,
+            names: SmallVec::new(),
             calls: Calls::default(),
             others_may_wait,
             has_met_others: others_may_wait,
@@ -210,19 +213,21 @@ impl LocalQueue {
         self.has_met_others &= self.head_state != HeadState::NotJoined;
         self.head_state = HeadState::Joined;
         self.calls = Calls::default();
+        if !self.names.contains(&self.head.client) {
+            self.names.push(self.head.client);
+        }
         self.others_may_wait = true;
         self.confirm_head_is_active(JOIN_TIMEOUT);
         (self.keeps_order(), 1 + self.waiting.len())
     }
 
-    /// Returns the name that the head must take out of the masters' queues, right behind its join. An
-    /// earlier task on other connections has kept this process's place under that name.
-    pub(crate) fn take_former_name(&mut self, arrival: u64) -> Option<ClientName> {
-        if !self.is_head(arrival) {
-            return None;
-        }
-        let former = self.joined_as.replace(self.head.client);
-        former.filter(|former| *former != self.head.client && self.keeps_order())
+    /// Returns the names of earlier heads, which the caller must take out of the masters' queues. Without
+    /// fair tasks, such a name leaves by its release, or when it is called.
+    pub(crate) fn take_former_names(&mut self) -> Vec<ClientName> {
+        let is_former = |name: &ClientName| *name != self.head.client && self.last_fair.is_some();
+        let former = self.names.iter().copied().filter(is_former).collect();
+        self.names.retain(|name| *name == self.head.client);
+        former
     }
 
     /// The calls for this task. `None` if it is no longer the head that has joined. Each report of a
@@ -240,6 +245,7 @@ impl LocalQueue {
         Remainder {
             others_may_wait: mem::take(&mut self.others_may_wait),
             calls: mem::take(&mut self.calls),
+            former_names: self.take_former_names(),
         }
     }
 
@@ -354,8 +360,9 @@ impl LocalQueue {
         Departure::OthersRemain
     }
 
-    pub(super) fn into_remainder(self) -> Remainder {
+    pub(super) fn into_remainder(mut self) -> Remainder {
         Remainder {
+            former_names: self.take_former_names(),
             others_may_wait: self.others_may_wait,
             calls: self.calls,
         }

@@ -121,6 +121,7 @@ impl Place {
     /// Leaves the masters' queues, which then call the next process. For a semaphore they do so for each
     /// permit that they had promised to this one.
     fn pass_on(&self, remainder: Remainder) {
+        self.remove_names(&remainder.former_names);
         if !remainder.others_may_wait {
             return;
         }
@@ -141,11 +142,18 @@ impl Place {
         queues.on_reminded(self.task.client, &self.key);
     }
 
-    /// Called once the head's join is queued on all connections. See [`LocalQueue::take_former_name`].
-    pub(crate) fn finish_join(&self) {
-        let former = self.with_queue(|queue| queue.take_former_name(self.task.arrival));
-        if let Some(former) = former.flatten() {
-            self.send_leave(self.key.clone(), former);
+    /// Called once a quorum has taken this task's join, so that no other name need keep its place.
+    pub(crate) fn confirm_join(&self) {
+        let take = |queue: &mut LocalQueue| {
+            let is_head = queue.is_head(self.task.arrival);
+            is_head.then(|| queue.take_former_names())
+        };
+        self.remove_names(&self.with_queue(take).flatten().unwrap_or_default());
+    }
+
+    fn remove_names(&self, names: &[ClientName]) {
+        for name in names {
+            self.send_leave(self.key.clone(), *name);
         }
     }
 

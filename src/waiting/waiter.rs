@@ -155,6 +155,7 @@ impl<'a> Waiter<'a> {
                 place.leave_masters();
                 return is_untried.then_some(Trigger::Retry);
             }
+            place.confirm_join();
 
             // 3. Sleep until a quorum has called, or it is time to join again.
             match self.await_calls(place, &mut replies).await {
@@ -201,9 +202,7 @@ impl<'a> Waiter<'a> {
             patience_millis: patience.as_millis() as u16,
         };
         let command = Command::new(Action::Join(join), key.clone(), Token::none(false));
-        let replies = Replies::send(masters, &command);
-        place.finish_join();
-        replies
+        Replies::send(masters, &command)
     }
 
     /// By default a process arrives anew for each of its tasks, so processes take turns. While it has a

@@ -67,7 +67,7 @@ impl LocalQueue {
             return false;
         } else if client != self.head.client {
             // If this client left now, a later process could be called before the head's join arrives.
-            return self.keeps_order();
+            return self.keeps_order() && self.names.contains(&client);
         }
         self.others_may_wait = true;
         self.declined.clear();

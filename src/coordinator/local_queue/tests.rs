@@ -85,7 +85,7 @@ async fn p3_a_process_keeps_its_place_until_a_fair_task_on_other_connections_has
     for is_fair in [true, false] {
         let (mut queue, [holder]) = queue_of(Access::Exclusive);
         queue.begin_join();
-        assert_eq!(queue.take_former_name(0), None);
+        assert_eq!(queue.take_former_names(), []);
         queue.become_holder(&holder, VALIDITY);
         queue.enter(&Task {
             arrival: 1,
@@ -97,11 +97,17 @@ async fn p3_a_process_keeps_its_place_until_a_fair_task_on_other_connections_has
         }
         queue.choose_successor(&holder);
         queue.leave(0);
-        assert_eq!(queue.on_called(holder.client, Call::new((0, 0))), is_fair);
-
+        let is_held_back =
+            |queue: &mut LocalQueue| queue.on_called(holder.client, Call::new((0, 0)));
+        assert_eq!(is_held_back(&mut queue), is_fair);
         queue.begin_join();
-        assert_eq!(queue.take_former_name(1), is_fair.then_some(holder.client));
-        assert_eq!(queue.take_former_name(1), None);
+        assert_eq!(is_held_back(&mut queue), is_fair);
+
+        let former = Vec::from_iter(is_fair.then_some(holder.client));
+        assert_eq!(queue.take_former_names(), former);
+        // A join under the former name may still arrive, and nobody else would remove that entry.
+        assert!(!is_held_back(&mut queue));
+        assert_eq!(queue.into_remainder().former_names, []);
     }
 }
 
