@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::atomic::{AtomicBool, AtomicU32};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::Masters;
 use super::local_queue::{Access, Call, Departure, LocalQueue, Remainder, Task};
 use super::throttle::{OutageRetries, Throttle};
 use crate::core::fnv1a;
@@ -24,6 +25,8 @@ const CONTENTION_SLOTS: usize = 256;
 #[derive(Default)]
 pub(crate) struct LocalQueues {
     table: Mutex<QueueTable>,
+    /// Each runtime's connections, by the name under which its tasks join the masters' queues.
+    clients: Mutex<BTreeMap<ClientName, Weak<Masters>>>,
     /// Attempts and joins are throttled separately, so that a woken waiter's attempt does not wait
     /// behind the polls of other waiters.
     pub(crate) attempt_throttle: Throttle,
@@ -44,6 +47,17 @@ struct QueueTable {
 }
 
 impl LocalQueues {
+    pub(super) fn add_client(&self, masters: &Arc<Masters>) {
+        let mut clients = lock(&self.clients);
+        clients.retain(|_, other| other.strong_count() > 0);
+        clients.insert(masters.name, Arc::downgrade(masters));
+    }
+
+    /// The connections with this name, unless they are gone.
+    pub(crate) fn client(&self, name: ClientName) -> Option<Arc<Masters>> {
+        lock(&self.clients).get(&name)?.upgrade()
+    }
+
     /// Adds a task to the key's queue: at the end, or at its old position if it has an `arrival`
     /// number. Also returns whether the task may try at once: it wants an exclusive lock, there was
     /// no queue, and no other process has waited recently.

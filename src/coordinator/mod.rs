@@ -170,6 +170,7 @@ impl Coordinator {
         process.runtimes.retain(|masters| !masters.have_ended());
         let masters = Arc::new(self.open(runtime, &process));
         process.runtimes.push(masters.clone());
+        process.local_queues.add_client(&masters);
         #[cfg(feature = "metrics")]
         if matches!(self.clock, Clock::System) {
             metrics::sample(&masters);

@@ -135,7 +135,7 @@ impl Place {
                 Access::OneOf(_) => permits::permit(&self.key, number),
                 Access::Exclusive | Access::Shared => self.key.clone(),
             };
-            self.send_leave(key, self.task.client);
+            send_leave(&self.masters, key, self.task.client);
         }
         // Another thread may have joined for the next task just before, and has now lost that entry.
         let queues = &self.masters.local_queues;
@@ -151,18 +151,13 @@ impl Place {
         self.remove_names(&self.with_queue(take).flatten().unwrap_or_default());
     }
 
+    /// Each name leaves over its own connections. Over others, the command could arrive after that name's
+    /// next join.
     fn remove_names(&self, names: &[ClientName]) {
-        for name in names {
-            self.send_leave(self.key.clone(), *name);
-        }
-    }
-
-    fn send_leave(&self, key: Arc<[u8]>, name: ClientName) {
-        let leave = Command::leave(key, name);
-        for master in &self.masters.all {
-            if master.keeps_queues() || master.is_connecting() {
-                master.send_unawaited(&leave);
-            }
+        let queues = &self.masters.local_queues;
+        for masters in names.iter().filter_map(|name| queues.client(*name)) {
+            send_leave(&masters, self.key.clone(), masters.name);
+            queues.on_reminded(masters.name, &self.key);
         }
     }
 
@@ -195,7 +190,7 @@ impl Place {
         }
         // A join that comes first finds the lock held, so a call must follow the release.
         if self.with_queue(|queue| queue.may_be_overtaken(&self.task)) == Some(true) {
-            self.send_leave(self.key.clone(), ClientName::NOBODY);
+            send_leave(&self.masters, self.key.clone(), ClientName::NOBODY);
         }
         self.leave(false);
         if is_permit {
@@ -205,6 +200,15 @@ impl Place {
 
     fn is_permit(&self) -> bool {
         permits::parse_key(&self.key).is_some()
+    }
+}
+
+fn send_leave(masters: &Masters, key: Arc<[u8]>, name: ClientName) {
+    let leave = Command::leave(key, name);
+    for master in &masters.all {
+        if master.keeps_queues() || master.is_connecting() {
+            master.send_unawaited(&leave);
+        }
     }
 }
 
