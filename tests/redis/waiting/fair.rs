@@ -1,10 +1,11 @@
 //! Fair requests across processes.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 
-use futures::FutureExt;
 use futures::future::join_all;
+use futures::{FutureExt, StreamExt};
 use redquorum::{Redlock, Wait};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -127,6 +128,38 @@ async fn p3_fair_tasks_on_two_runtimes_need_no_poll() {
     for runtime in runtimes {
         runtime.shutdown_background();
     }
+}
+
+/// Over another connection, the departure of a name could overtake its next join.
+#[tokio::test]
+async fn p3_each_name_joins_and_leaves_over_its_own_connection() {
+    let fleet = Fleet::start(1).await;
+    let redlock = client::connect(client::patient(fleet.builder())).await;
+    let monitor = fleet[0].client().get_async_monitor().await.unwrap();
+    let held = redlock.lock("a").fair().ttl(LONG_TTL).await.unwrap();
+    let name = format!("redquorum:{}", &held.token()[..12]);
+    let (other, (asks, has_asked)) = (multi_thread(), oneshot::channel());
+    let next = other.spawn(async move {
+        let mut request = pin!(redlock.lock("a").fair().wait(Wait::Forever).into_future());
+        assert!((&mut request).now_or_never().is_none());
+        asks.send(()).unwrap();
+        request.await.unwrap()
+    });
+    has_asked.await.unwrap();
+    held.release().await.unwrap();
+    let _next = finished(next).await.unwrap();
+    fleet[0].run("ECHO end").await;
+
+    let lines = monitor.into_on_message::<String>();
+    let lines = lines.take_while(|line| std::future::ready(!line.ends_with("\"end\"")));
+    let lines: Vec<String> = finished(lines.collect()).await;
+    let names_it = |line: &&String| line.contains("\"EVAL") && line.contains(&name);
+    let senders = lines
+        .iter()
+        .filter(names_it)
+        .map(|line| line.split(' ').nth(2));
+    assert_eq!(BTreeSet::from_iter(senders).len(), 1, "{lines:#?}");
+    other.shutdown_background();
 }
 
 /// The process is queued under the holder's name, which the join of a later process calls.
