@@ -119,7 +119,7 @@ impl<'a> Waiter<'a> {
     async fn until_called(&mut self, place: &Place) -> Option<Trigger> {
         let masters = &self.target.masters;
         let mut is_untried = self.progress.attempts() == 0;
-        let mut was_stuck = false;
+        let mut stuck_since = None;
         loop {
             // 1. Wait behind the other tasks of this process. Only the first talks to the masters.
             match place.turn().await {
@@ -175,8 +175,13 @@ impl<'a> Waiter<'a> {
                 }
                 // Only an attempt can show whether the other masters would grant the lock. And waiters
                 // that reach those masters may need the calls that this one is blocking.
-                Outcome::JoinAgain { is_stuck: true } if was_stuck => return None,
-                Outcome::JoinAgain { is_stuck } => was_stuck = is_stuck,
+                // But a key that expires on one master after the other must not cost it its place.
+                Outcome::JoinAgain { is_stuck: true } => {
+                    if stuck_since.get_or_insert_with(Instant::now).elapsed() >= WAKE_REACTION {
+                        return None;
+                    }
+                }
+                Outcome::JoinAgain { is_stuck: false } => stuck_since = None,
             }
             self.polls = self.polls.saturating_add(1);
         }

@@ -1,6 +1,7 @@
 //! How soon a waiter gets its turn (P3). This file has the helpers of these tests.
 
 mod backoff;
+mod bare_quorum;
 mod busy_process;
 mod contention;
 mod fair;
