@@ -5,6 +5,7 @@
 //! search could miss a permit that was free for the whole of the request.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -46,21 +47,29 @@ impl SearchNumber {
 }
 
 /// Returns the result of another task's search, if its number is at least `earliest`, or else that
-/// of `search`. Waits for another task for at most `patience`, because it may no longer be polled.
+/// of `search`.
+///
+/// The other task may no longer be polled, so the wait for it ends after `patience.start`. But its
+/// search may only be slow. So one task searches again, and the rest wait for that one for twice as
+/// long, until such a wait would reach `patience.end`.
 pub(crate) async fn share(
     masters: &Masters,
     name: Name,
-    earliest: SearchNumber,
-    patience: Duration,
+    mut earliest: SearchNumber,
+    mut patience: Range<Duration>,
     search: impl Future<Output = FreePermits>,
 ) -> Arc<[u16]> {
     let searches = &masters.permit_searches;
-    let latest = lock(&searches.latest).get(&name).cloned();
-    if let Some((_, mut outcome)) = latest.filter(|(number, _)| *number >= earliest) {
+    let latest = || lock(&searches.latest).get(&name).cloned();
+    while let Some((number, mut outcome)) = latest().filter(|(number, _)| *number >= earliest) {
         // Whatever ends the wait, the channel has the result if there is one.
-        let _ = timeout(patience, outcome.changed()).await;
+        let has_ended = timeout(patience.start, outcome.changed()).await.is_ok();
         if let Some(numbers) = outcome.borrow().clone() {
             return numbers;
+        }
+        (earliest, patience.start) = (SearchNumber(number.0 + 1), 2 * patience.start);
+        if has_ended || patience.is_empty() {
+            break;
         }
     }
     let number = SearchNumber(searches.begun.fetch_add(1, Ordering::SeqCst));
@@ -118,7 +127,8 @@ mod tests {
                 }
             };
             let name = (Arc::from(*b"gpu"), 64);
-            share(masters, name, earliest, Duration::from_secs(1), finding)
+            let patience = Duration::from_secs(1)..Duration::from_secs(1);
+            share(masters, name, earliest, patience, finding)
         };
         for (is_after, is_certain, expected) in
             [(true, true, 1), (false, true, 2), (true, false, 2)]
@@ -131,6 +141,36 @@ mod tests {
             let (_, found) = tokio::join!(biased; search(before, 1, is_certain), second);
             assert_eq!(*found, [expected]);
             assert!(lock(&masters.permit_searches.latest).is_empty());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_search_is_not_repeated_by_every_task() {
+        let builder = Redlock::builder().memory_masters(&[MemoryMaster::new("a")]);
+        let guard = builder.build().unwrap().lock("a").await.unwrap();
+        let masters = guard.lease_state().masters();
+        for (millis, expected) in [(40, 1), (60, 2), (300, 4)] {
+            let (earliest, searches) = (SearchNumber::next(masters), AtomicU64::new(0));
+            let search = |_| {
+                let finding = async {
+                    searches.fetch_add(1, Ordering::SeqCst);
+                    sleep(Duration::from_millis(millis)).await;
+                    FreePermits {
+                        numbers: Vec::new(),
+                        is_certain: true,
+                    }
+                };
+                let patience = Duration::from_millis(50)..Duration::from_secs(1);
+                share(
+                    masters,
+                    (Arc::from(*b"gpu"), 64),
+                    earliest,
+                    patience,
+                    finding,
+                )
+            };
+            futures::future::join_all((0..64).map(search)).await;
+            assert_eq!(searches.into_inner(), expected, "{millis} ms");
         }
     }
 }

@@ -195,7 +195,8 @@ impl Semaphore<'_> {
         let free = if self.permits < LARGE {
             search.await.numbers.into()
         } else {
-            let patience = self.search_timeout(progress).min(masters.short_timeout());
+            let longest = self.search_timeout(progress);
+            let patience = longest.min(masters.short_timeout())..longest;
             let name = (key.clone(), self.permits);
             permit_searches::share(masters, name, earliest, patience, search).await
         };
