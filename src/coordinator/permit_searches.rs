@@ -5,13 +5,15 @@
 //! search could miss a permit that was free for the whole of the request.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::future::ready;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Masters;
 use crate::runtime::mutex::lock;
@@ -47,30 +49,33 @@ impl SearchNumber {
 }
 
 /// Returns the result of another task's search, if its number is at least `earliest`, or else that
-/// of `search`.
+/// of `search`, which is given its time limit. Takes at most the short timeout longer than `limit`.
 ///
-/// The other task may no longer be polled, so the wait for it ends after `patience.start`. But its
-/// search may only be slow. So one task searches again, and the rest wait for that one for twice as
-/// long, until such a wait would reach `patience.end`.
-pub(crate) async fn share(
+/// The other task may no longer be polled, or its search may only be slow. So after the short
+/// timeout one task searches again, and the rest wait for either result for twice as long, and so on.
+/// If no result comes in time, any permit may be free.
+pub(crate) async fn share<F: Future<Output = FreePermits>>(
     masters: &Masters,
     name: Name,
     mut earliest: SearchNumber,
-    mut patience: Range<Duration>,
-    search: impl Future<Output = FreePermits>,
+    limit: Duration,
+    search: impl FnOnce(Duration) -> F,
 ) -> Arc<[u16]> {
     let searches = &masters.permit_searches;
     let latest = || lock(&searches.latest).get(&name).cloned();
-    while let Some((number, mut outcome)) = latest().filter(|(number, _)| *number >= earliest) {
-        // Whatever ends the wait, the channel has the result if there is one.
-        let has_ended = timeout(patience.start, outcome.changed()).await.is_ok();
-        if let Some(numbers) = outcome.borrow().clone() {
+    let mut patience = limit.min(masters.short_timeout());
+    let deadline = Instant::now() + limit + patience;
+    let left = || deadline.saturating_duration_since(Instant::now());
+    let mut awaited = FuturesUnordered::new();
+    while let Some((number, outcome)) = latest().filter(|(number, _)| *number >= earliest) {
+        awaited.push(result_of(outcome));
+        if let Ok(Some(Some(numbers))) = timeout(patience.min(left()), awaited.next()).await {
             return numbers;
+        } else if left().is_zero() {
+            return (0..name.1).collect();
         }
-        (earliest, patience.start) = (SearchNumber(number.0 + 1), 2 * patience.start);
-        if has_ended || patience.is_empty() {
-            break;
-        }
+        earliest = SearchNumber(number.0 + 1);
+        patience = limit.min(2 * patience);
     }
     let number = SearchNumber(searches.begun.fetch_add(1, Ordering::SeqCst));
     let (sender, outcome) = watch::channel(None);
@@ -80,10 +85,21 @@ pub(crate) async fn share(
         name,
         number,
     };
-    let found = search.await;
+    let mut earlier_results = awaited.filter_map(ready);
+    let found = tokio::select! {
+        biased;
+        Some(numbers) = earlier_results.next() => return numbers,
+        found = search(limit.min(left())) => found,
+    };
     let numbers = Arc::from(found.numbers);
     sender.send_replace(found.is_certain.then(|| Arc::clone(&numbers)));
     numbers
+}
+
+/// Waits for the end of a search. `None` if it was dropped, or its result is not certain.
+async fn result_of(mut outcome: Outcome) -> Option<Arc<[u16]>> {
+    outcome.changed().await.ok()?;
+    outcome.borrow().clone()
 }
 
 /// Removes a search from the map when it ends or is dropped, unless a later one has replaced it.
@@ -127,8 +143,7 @@ mod tests {
                 }
             };
             let name = (Arc::from(*b"gpu"), 64);
-            let patience = Duration::from_secs(1)..Duration::from_secs(1);
-            share(masters, name, earliest, patience, finding)
+            share(masters, name, earliest, Duration::from_secs(1), |_| finding)
         };
         for (is_after, is_certain, expected) in
             [(true, true, 1), (false, true, 2), (true, false, 2)]
@@ -149,27 +164,29 @@ mod tests {
         let builder = Redlock::builder().memory_masters(&[MemoryMaster::new("a")]);
         let guard = builder.build().unwrap().lock("a").await.unwrap();
         let masters = guard.lease_state().masters();
-        for (millis, expected) in [(40, 1), (60, 2), (300, 4)] {
+        // The search's time, the limit, how many tasks search, and whether the result comes in time.
+        for (millis, limit, expected, is_found) in [
+            (40, 1_000, 1, true),
+            (60, 1_000, 2, true),
+            (300, 1_000, 3, true),
+            (900, 1_000, 5, true),
+            (300, 50, 2, false),
+        ] {
             let (earliest, searches) = (SearchNumber::next(masters), AtomicU64::new(0));
-            let search = |_| {
-                let finding = async {
-                    searches.fetch_add(1, Ordering::SeqCst);
-                    sleep(Duration::from_millis(millis)).await;
-                    FreePermits {
-                        numbers: Vec::new(),
-                        is_certain: true,
-                    }
-                };
-                let patience = Duration::from_millis(50)..Duration::from_secs(1);
-                share(
-                    masters,
-                    (Arc::from(*b"gpu"), 64),
-                    earliest,
-                    patience,
-                    finding,
-                )
+            let find = async |limit| {
+                searches.fetch_add(1, Ordering::SeqCst);
+                let reading = sleep(Duration::from_millis(millis));
+                let is_certain = timeout(limit, reading).await.is_ok();
+                FreePermits {
+                    numbers: Vec::from_iter(0..if is_certain { 1 } else { 64 }),
+                    is_certain,
+                }
             };
-            futures::future::join_all((0..64).map(search)).await;
+            let limit = Duration::from_millis(limit);
+            let search = |_| share(masters, (Arc::from(*b"gpu"), 64), earliest, limit, find);
+            for found in futures::future::join_all((0..64).map(search)).await {
+                assert_eq!(found.len() == 1, is_found, "{millis} ms");
+            }
             assert_eq!(searches.into_inner(), expected, "{millis} ms");
         }
     }

@@ -56,8 +56,8 @@ impl Contender for Semaphore<'_> {
 
     /// Tries the permit that was offered to the request, or else a random permit. If the permit is
     /// taken, joining the queue normally finds a free permit. A request that will not join the
-    /// queue searches for a free permit here instead, so that the request never fails while a
-    /// permit is free.
+    /// queue searches for a free permit here instead, so that it does not miss one. So does a request
+    /// whose wait has ended.
     async fn attempt(
         &self,
         trigger: Trigger,
@@ -81,24 +81,30 @@ impl Contender for Semaphore<'_> {
         let will_queue = || progress.may_queue_untried() && self.target.masters.have_queues();
         let searches = match trigger {
             _ if !matches!(result, Err(LockError::Taken { .. })) => 0,
-            // More searches would compete for the permits for which others are called, and would
-            // overrun a wait that has just ended.
-            Trigger::Retry => 1,
-            _ if will_queue() => 0,
+            _ if trigger != Trigger::Retry && will_queue() => 0,
             Trigger::Called { .. } => 1,
             // Each refusal means that another client got a permit, so one search for each permit is
             // enough.
             _ => self.permits,
         };
+        let mut most_free = usize::MAX;
         for _ in 0..searches {
-            let Some(pick) = Box::pin(self.find_free(earliest, progress)).await else {
+            let free = Box::pin(self.find_free(earliest, progress)).await;
+            if free.is_empty() || free.len() > most_free {
                 break;
-            };
+            }
+            // A request that has waited goes on only while the free permits get fewer, as they do in
+            // a burst. Otherwise they are changing hands. The request would keep losing to the waiters
+            // that are called for them, and would overrun a wait that has just ended.
+            if trigger == Trigger::Retry {
+                most_free = free.len() - 1;
+            }
+            let pick = self.pick(free.len(), |index| free[index]);
             earliest = SearchNumber::next(&self.target.masters);
             result = self
                 .try_permit(pick.number, Trigger::Repeat, None, progress)
                 .await;
-            if !matches!(result, Err(LockError::Taken { .. })) {
+            if most_free == 0 || !matches!(result, Err(LockError::Taken { .. })) {
                 break;
             }
         }
@@ -132,18 +138,14 @@ impl Semaphore<'_> {
     /// wrong guess is slow: a refused attempt waits for the connecting masters, because their votes
     /// may break a tie. It is then faster to read which permits are free.
     async fn pick_first_permit(&self, earliest: SearchNumber, progress: &WaitProgress) -> Pick<'_> {
-        let free = if self
-            .target
-            .masters
-            .all
-            .iter()
-            .any(|master| master.is_connecting())
-        {
-            Box::pin(self.find_free(earliest, progress)).await
-        } else {
-            None
-        };
-        free.unwrap_or_else(|| self.pick(self.permits.into(), |index| index as u16))
+        let masters = &self.target.masters.all;
+        if masters.iter().any(|master| master.is_connecting()) {
+            let free = Box::pin(self.find_free(earliest, progress)).await;
+            if !free.is_empty() {
+                return self.pick(free.len(), |index| free[index]);
+            }
+        }
+        self.pick(self.permits.into(), |index| index as u16)
     }
 
     /// Picks one of `count` candidates, whose numbers `candidate` returns. Starts at a random one,
@@ -187,27 +189,24 @@ impl Semaphore<'_> {
         contents.any(|content| matches!(content, Content::Queue(_)))
     }
 
-    /// Picks a random permit among the permits that look free. In a large semaphore, it may use
-    /// another task's search from `earliest` on.
-    async fn find_free(&self, earliest: SearchNumber, progress: &WaitProgress) -> Option<Pick<'_>> {
+    /// Returns the permits that look free. In a large semaphore, it may use another task's search from
+    /// `earliest` on.
+    async fn find_free(&self, earliest: SearchNumber, progress: &WaitProgress) -> Arc<[u16]> {
         let Target { masters, key, .. } = &self.target;
-        let search = self.free_permits(1, progress);
-        let free = if self.permits < LARGE {
-            search.await.numbers.into()
-        } else {
-            let longest = self.search_timeout(progress);
-            let patience = longest.min(masters.short_timeout())..longest;
-            let name = (key.clone(), self.permits);
-            permit_searches::share(masters, name, earliest, patience, search).await
-        };
-        (!free.is_empty()).then(|| self.pick(free.len(), |index| free[index]))
+        let limit = self.search_timeout(progress);
+        let search = |limit| self.free_permits(1, limit);
+        if self.permits < LARGE {
+            return search(limit).await.numbers.into();
+        }
+        let name = (key.clone(), self.permits);
+        permit_searches::share(masters, name, earliest, limit, search).await
     }
 
     /// Returns the permits that look free: a quorum reports the permit as free, or no master that
     /// has answered reports it as taken. Stops reading as soon as `wanted` permits are free on a
     /// quorum, or the replies show that no more are free. So a silent minority of masters costs no
     /// time.
-    pub(crate) async fn free_permits(&self, wanted: usize, progress: &WaitProgress) -> FreePermits {
+    pub(crate) async fn free_permits(&self, wanted: usize, limit: Duration) -> FreePermits {
         let Target {
             masters,
             key,
@@ -218,7 +217,7 @@ impl Semaphore<'_> {
             keys: &self.access().keys(key),
             all_members: false,
             voting_on: Some(terms.ttl()),
-            timeout: self.search_timeout(progress),
+            timeout: limit,
         };
         let mut reading = Reading::of_free_keys(masters, masters.every(), query);
         let decided = reading.decide(|reading| {
@@ -240,7 +239,8 @@ impl Semaphore<'_> {
         }
     }
 
-    fn search_timeout(&self, progress: &WaitProgress) -> Duration {
+    /// The time limit for [`free_permits`](Self::free_permits).
+    pub(crate) fn search_timeout(&self, progress: &WaitProgress) -> Duration {
         let Target { masters, terms, .. } = &self.target;
         let timeout = progress.round_timeout(masters, terms.ttl().as_duration());
         timeout.min(terms.window())

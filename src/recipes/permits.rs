@@ -340,7 +340,8 @@ impl<'a> PermitCollector<'a> {
         most: usize,
         progress: &WaitProgress,
     ) -> Result<(), LockError> {
-        let mut free = self.semaphore.free_permits(most, progress).await.numbers;
+        let limit = self.semaphore.search_timeout(progress);
+        let mut free = self.semaphore.free_permits(most, limit).await.numbers;
         let own = BTreeSet::from_iter(lock(held).iter().map(permit_number));
         let is_missing = |number: &u16| !own.contains(&usize::from(*number));
         free.retain(is_missing);

@@ -18,6 +18,10 @@ use crate::master::Fault;
 use crate::master::read::{Content, Query};
 use crate::settings::timing::{POLL_INTERVAL, SINGLE_TRY_TIMEOUT};
 
+/// So many permits of a semaphore are read first for a holder's label. Hundreds of waits may end
+/// together, and would overload the masters if each read all permits.
+const SAMPLED_PERMITS: usize = 8;
+
 impl Replies {
     pub(crate) fn error(
         &self,
@@ -173,9 +177,22 @@ pub(crate) async fn explain(
             return error;
         }
     }
-    let mut reading = Reading::new(masters, masters.every(), query);
-    // A master that is still connecting must not hold up the error.
-    let _ = timeout_at(deadline, reading.decide(Reading::is_decided)).await;
+    // Prefer the permits of other processes. A request for several still holds those that it has got.
+    let mut sample = keys.to_vec();
+    sample.sort_by_cached_key(|key| masters.local_queues.has_queue(key));
+    sample.truncate(SAMPLED_PERMITS);
+    let sampling = Query {
+        keys: &sample,
+        ..query
+    };
+    let mut reading = read_until(masters, sampling, deadline).await;
+    let has_holder = |view: View<'_>| view.verdict() == Verdict::Held && foreign(&view) == 0;
+    if keys.len() > sample.len() && !reading.views().any(has_holder) {
+        if Instant::now() >= deadline {
+            return error;
+        }
+        reading = read_until(masters, query, deadline).await;
+    }
     if reading.views().all(|view| view.verdict() == Verdict::Data) {
         let resource = resource.clone();
         let mut report = report.clone();
@@ -200,6 +217,13 @@ pub(crate) async fn explain(
         }
     }
     error
+}
+
+async fn read_until<'a>(masters: &'a Masters, query: Query<'a>, deadline: Instant) -> Reading<'a> {
+    let mut reading = Reading::new(masters, masters.every(), query);
+    // A master that is still connecting must not hold up the error.
+    let _ = timeout_at(deadline, reading.decide(Reading::is_decided)).await;
+    reading
 }
 
 /// When the last copy of a holder's key expires, in whole seconds, rounded up. `None` if no token

@@ -260,7 +260,7 @@ pub(crate) async fn explain_refusal(
     error: LockError,
 ) -> LockError {
     // Decide whether the error should name the holder by its `owner` label. Finding the label takes
-    // a read of the lock's key, or of every permit's key. After a wait, that read adds little time,
+    // a read of the lock's key, or of several permits' keys. After a wait, that read adds little time,
     // so it is always made. A request that does not wait makes the read only if it is not for a
     // permit, and only if this client has an `owner` label itself.
     let has_labels = contender.target().masters.settings.owner.is_some();

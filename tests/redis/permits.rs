@@ -242,8 +242,14 @@ async fn a_refusal_by_a_large_full_semaphore_does_not_read_each_permit() {
     let before = reads().await;
     let refused = redlock.lock("gpu").one_of(1_000).fail_if_busy().await;
     assert!(refused.unwrap_err().is_busy());
-    let reads = reads().await - before;
-    assert!(reads < 20, "{reads}");
+    let without_wait = reads().await - before;
+    assert!(without_wait < 20, "{without_wait}");
+
+    // After a wait, the request also looks for a holder's label.
+    let refused = redlock.lock("gpu").one_of(1_000).wait(ms(500)).await;
+    assert!(refused.unwrap_err().is_busy());
+    let with_wait = reads().await - before - without_wait;
+    assert!(with_wait < 100, "{with_wait}");
 }
 
 #[tokio::test]

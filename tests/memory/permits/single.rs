@@ -215,3 +215,61 @@ async fn a_short_wait_for_a_saturated_semaphore_ends_in_time() {
         assert!(began.elapsed() <= ms(130), "{:?}", began.elapsed());
     }
 }
+
+/// The queue can't serve them all within the wait, so most make their last attempt together, and
+/// many pick the same permit.
+#[tokio::test(start_paused = true)]
+async fn no_short_wait_in_a_burst_fails_while_some_permits_stay_free() {
+    for (permits, clients, tasks) in [(1_000, 4, 225), (144, 2, 64), (36, 16, 2)] {
+        let masters = masters::<3>();
+        delay(&masters, &[5; 3]);
+        let clients = Vec::from_iter((0..clients).map(|_| redlock(&masters)));
+        let waits = clients
+            .iter()
+            .flat_map(|client| (0..tasks).map(|_| client.lock("gpu").one_of(permits).wait(ms(15))));
+        let results = futures::future::join_all(waits.map(IntoFuture::into_future)).await;
+        let failed = results.iter().filter(|result| result.is_err());
+        assert_eq!(failed.count(), 0, "{permits} permits");
+    }
+}
+
+/// Four permits are always free, but nearer clients take each of them before the request can.
+#[tokio::test(start_paused = true)]
+async fn a_short_wait_ends_in_time_while_permits_change_hands() {
+    let masters = masters::<3>();
+    delay(&masters, &[5; 3]);
+    let client = redlock(&masters);
+    tokio::spawn(async move {
+        let key = |number: usize| format!("{{gpu}}:permit:{}", number % 64);
+        for step in 0.. {
+            for master in &masters {
+                (step..step + 4).for_each(|number| master.delete(key(number)));
+                for number in step + 4..step + 64 {
+                    master.set(key(number), "theirs", Some(ms(10_000)));
+                }
+            }
+            sleep(ms(1)).await;
+        }
+    });
+    for _ in 0..8 {
+        let began = Instant::now();
+        let result = client.lock("gpu").one_of(64).wait(ms(20)).await;
+        assert!(result.err().is_none_or(|error| error.is_busy()));
+        // After the wait come a last attempt, two searches with an attempt between them, and two reads
+        // for the holder's label. A permit that the request has won by chance can add two more steps.
+        assert!(began.elapsed() <= ms(120), "{:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_for_many_permits_names_the_holder_of_any_one() {
+    for number in [0, 63] {
+        let masters = masters::<3>();
+        let holder = builder(&masters).owner("trainer").build().unwrap();
+        let permit = holder.lock(format!("{{gpu}}:permit:{number}"));
+        let _held = permit.await.unwrap();
+        let request = redlock(&masters).lock("gpu").wait(ms(100));
+        let error = request.some_of(64, 64).await.unwrap_err();
+        assert!(error.to_string().contains("held by trainer"), "{error}");
+    }
+}
