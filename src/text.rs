@@ -1,4 +1,4 @@
-//! Text that people write and read: files, characters that can't be shown, and durations.
+//! Text that people write and read: files, characters that can't be shown, durations and sizes.
 //!
 //! The `redquorum` command shares this module. It is not part of the stable API.
 
@@ -45,6 +45,19 @@ impl fmt::Display for Rounded {
         };
         let scale = if number < 10.0 { 10.0 } else { 1.0 };
         write!(f, "{} {unit}", (number * scale).round() / scale)
+    }
+}
+
+/// Displays a number of bytes to about two digits, as in `640 kB` and `1.5 MB`.
+pub(crate) struct Size(pub(crate) u64);
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 as f64 {
+            bytes @ ..1e6 => write!(f, "{:.0} kB", bytes / 1e3),
+            bytes @ ..1e7 => write!(f, "{:.1} MB", bytes / 1e6),
+            bytes => write!(f, "{:.0} MB", bytes / 1e6),
+        }
     }
 }
 

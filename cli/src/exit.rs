@@ -143,9 +143,10 @@ fn is_syntax_error(variable: &str) -> bool {
 /// The part of the library's advice for a long TTL that the command has its own words for.
 const LONG_WORK_ADVICE: &str = "because a held lock is extended";
 
-/// Whether the library's message blames a long TTL or a hidden `INFO` for a quarantine.
+/// Whether the library's message blames a long TTL, a hidden `INFO` or a lost ledger for a quarantine.
 pub fn names_cause_of_quarantine(message: &str) -> bool {
-    message.contains(LONG_WORK_ADVICE) || message.contains("can't be identified")
+    let causes = [LONG_WORK_ADVICE, "can't be identified", "ledger of locks"];
+    causes.iter().any(|cause| message.contains(cause))
 }
 
 /// The library's message. Its advice against a long TTL gets a note on how to limit a job instead.

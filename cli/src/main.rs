@@ -175,13 +175,13 @@ impl Arguments {
             }
             Command::Status(flags) => block_on(async {
                 let config = settings.config(output)?;
-                status::show(flags, &client(&config)?, settings, output).await
+                status::show(flags, &observer(&config)?, settings, output).await
             }),
             Command::Who(who) => {
-                self.judge_locks(async { who.run(&self.client()?, settings, output).await })
+                self.judge_locks(async { who.run(&self.observer()?, settings, output).await })
             }
             Command::List(list) => {
-                self.judge_locks(async { list.run(&self.client()?, settings, output).await })
+                self.judge_locks(async { list.run(&self.observer()?, settings, output).await })
             }
             Command::Unlock(unlock) => {
                 self.judge_locks(async { unlock.run(&self.client()?, settings, output).await })
@@ -214,12 +214,22 @@ impl Arguments {
     }
 
     fn client(&self) -> Result<Redlock, Exit> {
-        client(&self.settings.config(self.output)?)
+        let config = self.settings.config(self.output)?;
+        build(config.builder(), &config)
+    }
+
+    fn observer(&self) -> Result<Redlock, Exit> {
+        observer(&self.settings.config(self.output)?)
     }
 }
 
-fn client(config: &Config) -> Result<Redlock, Exit> {
-    let redlock = config.builder().on_event(events::record).build()?;
+/// The client of a subcommand that only looks.
+fn observer(config: &Config) -> Result<Redlock, Exit> {
+    build(config.builder().only_look(), config)
+}
+
+fn build(builder: redquorum::Builder, config: &Config) -> Result<Redlock, Exit> {
+    let redlock = builder.on_event(events::record).build()?;
     resources::check_for_client(&redlock, config)?;
     Ok(redlock)
 }

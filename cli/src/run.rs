@@ -2,7 +2,7 @@
 //! tells the user what blocks the request, and [`crate::once`] handles jobs that must not repeat.
 
 use std::ffi::OsString;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use redquorum::{
@@ -40,7 +40,8 @@ pub struct Run {
     name: String,
     /// How long to wait for the lock, such as 30s or 5m; a plain number is seconds. Default: `wait`
     /// in the config file, or forever; but see --nonblock. If the wait ends while the command is still
-    /// connecting, it makes one more attempt. On masters that hang, that can add about 3s.
+    /// connecting, it makes one more attempt. On masters that hang, that can add about 3s. Unless the
+    /// wait is 0s, a quarantine of up to 10s is waited out in addition.
     #[arg(long, short, alias = "timeout", value_name = "DURATION", value_parser = wait_limit)]
     wait: Option<Duration>,
     /// Exit with 75 at once if the lock is held, but wait for masters that are away.
@@ -359,13 +360,25 @@ impl Run {
 
     /// Acquires the lock. A short wait can end before a new process has connected. So if there was
     /// no quorum, this function waits for the connections and makes one more attempt.
+    ///
+    /// A quarantine of the default length does not count towards the wait. On a cache that evicts
+    /// its ledger, every run begins with one, and a job with a shorter wait would never run.
     async fn acquire<'a>(
         &self,
         redlock: &Redlock,
         once: Option<&'a OnceJob<'a>>,
         wait: Option<Wait>,
     ) -> Result<Held<'a>, Exit> {
-        match self.request(redlock, once, wait).await {
+        let began = Instant::now();
+        let mut held = self.request(redlock, once, wait).await;
+        if let (Err(Exit::Lock(error)), Some(Wait::For(wait))) = (&held, wait)
+            && let Some(pause) = default_quarantine_left(error).filter(|_| !wait.is_zero())
+        {
+            let left = wait.saturating_sub(began.elapsed());
+            tokio::time::sleep(pause).await;
+            held = self.request(redlock, once, Some(Wait::For(left))).await;
+        }
+        match held {
             Err(Exit::Lock(error)) if may_be_connecting(&error) => {
                 redlock.masters().await;
                 self.request(redlock, once, Some(Wait::No)).await
@@ -481,6 +494,25 @@ fn lacks_fencing_support(error: &LockError) -> bool {
         && masters
             .iter()
             .any(|master| master.fault == Some(Fault::NoGeneration))
+}
+
+/// The time until there is a quorum, if only a quarantine of the default length prevents one.
+fn default_quarantine_left(error: &LockError) -> Option<Duration> {
+    let LockError::NoQuorum { report, needed, .. } = error.cause() else {
+        return None;
+    };
+    let pauses = report
+        .masters()
+        .iter()
+        .filter_map(|master| match master.fault {
+            None => Some(Duration::ZERO),
+            Some(Fault::Quarantined { remaining }) => Some(remaining),
+            Some(_) => None,
+        });
+    let mut pauses = Vec::from_iter(pauses);
+    pauses.sort();
+    let pause = *pauses.get(needed - 1)?;
+    (!pause.is_zero() && pause <= DEFAULT_TTL).then_some(pause)
 }
 
 /// Whether the masters that had no vote could make a quorum once they are connected.

@@ -70,7 +70,7 @@ pub async fn show(
     settings: &Settings,
     output: Output,
 ) -> Result<u8, Exit> {
-    let states = redlock.masters().await;
+    let states = redlock.masters_and_markers().await;
     // List the clients only now, so that a long list does not add to a master's measured latency.
     let clients = redlock.clients().await;
     let faults = clients.faults.iter();

@@ -115,6 +115,7 @@ impl<K> Request<K> {
             // Whether the keys outlive the lease, so that the lock survives a failover.
             has_margin: self.options.has_margin(),
             is_leader: self.options.is_leader,
+            leaves_key: self.options.is_job || !self.options.min_hold.is_zero(),
         })
     }
 

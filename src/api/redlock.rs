@@ -320,10 +320,33 @@ impl Redlock {
     ///
     /// Dropping the future changes nothing.
     pub async fn masters(&self) -> MasterStates {
-        let settings = &self.coordinator.settings;
         let masters = self.coordinator.masters(&Handle::current());
         let states = (0..masters.all.len()).map(|master| self.master_state(&masters, master));
-        let states = join_all(states).await;
+        self.judge(join_all(states).await)
+    }
+
+    /// For the `redquorum` command: like [`masters`](Self::masters), and also scans servers with a
+    /// ledger for markers that have no copy.
+    #[doc(hidden)]
+    pub async fn masters_and_markers(&self) -> MasterStates {
+        let masters = self.coordinator.masters(&Handle::current());
+        let states = masters.all.iter().enumerate().map(async |(index, master)| {
+            let mut state = self.master_state(&masters, index).await;
+            // Without a count, the forecast still says which markers have a copy.
+            if state
+                .known_setup()
+                .is_some_and(|setup| setup.ledger.is_some())
+                && let Ok(count @ 1..) = master.count_markers_without_copy().await
+            {
+                state.record_markers_without_copy(count);
+            }
+            state
+        });
+        self.judge(join_all(states).await)
+    }
+
+    fn judge(&self, states: Vec<MasterState>) -> MasterStates {
+        let settings = &self.coordinator.settings;
         let forecast_settings = ForecastSettings {
             terms: self.default_terms(),
             drift: settings.drift,

@@ -77,6 +77,8 @@ pub(crate) struct Options {
     /// Whether this is the lock of a leader election. A leader holds its lock indefinitely on
     /// purpose, so the lock's age is not reported, and the token marks the holder as a leader.
     pub(crate) is_leader: bool,
+    /// Whether this is the lock of a job that runs once.
+    pub(crate) is_job: bool,
     /// Whether the request has set `max_hold` to no limit, and returns a guard.
     pub(crate) is_open_ended: bool,
 }
@@ -125,6 +127,7 @@ impl Request {
                 min_hold: Duration::ZERO,
                 finish_on_loss: false,
                 is_leader: false,
+                is_job: false,
                 is_open_ended: false,
             },
             kind: Plain,

@@ -75,6 +75,11 @@ pub(crate) async fn run(
 /// async, so it waits for none of them. A master that is known to be silent or down is asked later,
 /// and only if the verdict needs it. Dropping the claim releases the key.
 pub(crate) fn send_to_all(target: &Target<'_>, take: Action) -> Box<Claim> {
+    send_to_all_but(MasterSet::EMPTY, target, take)
+}
+
+/// Like [`send_to_all`], but the `spared` masters too are asked only if the verdict needs them.
+pub(crate) fn send_to_all_but(spared: MasterSet, target: &Target<'_>, take: Action) -> Box<Claim> {
     let masters = &target.masters;
     let is_shared = matches!(take, Action::TakeShared(..));
     let label = masters.settings.owner.as_deref().map(|owner| {
@@ -86,10 +91,14 @@ pub(crate) fn send_to_all(target: &Target<'_>, take: Action) -> Box<Claim> {
         token = token.into_leader();
     }
     let margin_for = take.ttl().filter(|_| target.has_margin);
-    let command = Command::with_failover_margin(margin_for, take, target.key.clone(), token);
+    let mut command = Command::with_failover_margin(margin_for, take, target.key.clone(), token);
+    if target.leaves_key {
+        command = command.leaving_key();
+    }
     // The lease counts from before the first command is sent (S2).
     let started = masters.clock.now();
-    let replies = Replies::send_at(started, masters.every(), masters, &command);
+    let mut replies = Replies::send_at(started, masters.every().without(spared), masters, &command);
+    replies.skip(spared, &command);
     Claim::new(target.coordinator, &command, replies, target.has_margin)
 }
 

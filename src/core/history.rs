@@ -78,6 +78,11 @@ impl Term {
         data.filter(is_younger).unwrap_or(server)
     }
 
+    /// Whether the data is younger than the server, as after a flush.
+    pub(crate) fn is_emptied(self) -> bool {
+        self.age() != self.server_age()
+    }
+
     /// The time since the data was lost. It is unlimited if no loss is known.
     fn time_since_emptied(self, now: Moment) -> Duration {
         self.data_age.map_or(Duration::MAX, |age| age.at(now))

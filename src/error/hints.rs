@@ -69,12 +69,18 @@ pub(super) fn describe_holder(holder: Option<&str>, report: &RoundReport) -> Str
         return "free, but an earlier request is ahead in its queue".to_owned();
     }
     let holder = holder.unwrap_or("someone else").escape_debug();
+    let copy = match report.met_copy {
+        true => {
+            "; its key was evicted or deleted, but the ledger has a copy, so only `unlock` frees it early"
+        }
+        false => "",
+    };
     match report.key_expires_in {
         Some(seconds) => format!(
-            "held by {holder}, and its key expires in {} unless it is extended",
+            "held by {holder}, and its key expires in {} unless it is extended{copy}",
             Rounded(Duration::from_secs(seconds.get().into()))
         ),
-        None => format!("held by {holder}"),
+        None => format!("held by {holder}{copy}"),
     }
 }
 
@@ -130,6 +136,10 @@ fn describe_quarantine(report: &RoundReport, rest: Rounded) -> String {
                 remedy(*setting)
             )
         }
+        Some(QuarantineNote::DataLoss(master, cause, _)) => format!(
+            "{masters} {are} {fault}, because {master} may have forgotten locks: {cause}{}",
+            long_quarantine_suffix(report)
+        ),
         Some(QuarantineNote::PauseNotLimited) => format!(
             "{masters} {are} {state}, because the ACL forbids the keys that `max_pause` needs; \
              allow the key prefix followed by {{*}}:since"

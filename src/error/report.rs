@@ -52,6 +52,8 @@ pub struct RoundReport {
     pub(crate) met_foreign_value: bool,
     /// The key that made a request fail with `NotALock` is a string without an expiry.
     pub(crate) met_key_without_expiry: bool,
+    /// The holder's key is missing on a master, whose ledger has a copy of it.
+    pub(crate) met_copy: bool,
     /// In how many seconds the holder's key expires, if the key was read.
     pub(crate) key_expires_in: Option<NonZeroU16>,
     /// The report may be stale: the masters did not answer the last attempt before the wait ended.
@@ -79,6 +81,9 @@ pub(crate) enum QuarantineNote {
     /// This master refuses all writes, so there will be no quorum after the quarantine either.
     WriteRefusal(Arc<str>, Fault),
     LongTtl(LongTtl),
+    /// This master has kept running, but may have lost its data for this reason. A setting may have
+    /// lengthened the quarantine too.
+    DataLoss(Arc<str>, Arc<str>, Option<LongTtl>),
     /// `max_pause` is set, but the masters refuse the keys that it needs.
     PauseNotLimited,
     /// The masters hide their ids, so a new process would meet the same pause.
@@ -197,6 +202,7 @@ impl RoundReport {
     pub(crate) fn long_ttl(&self) -> Option<LongTtl> {
         match self.quarantine_note.as_deref()? {
             QuarantineNote::LongTtl(setting) => Some(*setting),
+            QuarantineNote::DataLoss(.., setting) => *setting,
             QuarantineNote::WriteRefusal(..)
             | QuarantineNote::PauseNotLimited
             | QuarantineNote::Unidentified => None,

@@ -22,7 +22,7 @@ use super::{key, slot};
 pub(crate) const BEGUN: &str = "begun:";
 pub(crate) const EMPTIED: &str = "emptied:";
 
-/// The bounds for `ZRANGE BYLEX` that enclose all copies.
+/// The lexical bounds that enclose all copies.
 pub(crate) const COPIES: (&str, &str) = ("[k", "(l");
 
 /// The ledger that has the birth. Unless the server is sharded, it has all copies too.
@@ -30,10 +30,10 @@ pub(crate) fn main_key(prefix: &[u8]) -> Vec<u8> {
     numbered_key(prefix, 0)
 }
 
-/// The ledger that a sharded server keeps in the same slot as `key`.
-pub(crate) fn key_beside(prefix: &[u8], key: &[u8]) -> Vec<u8> {
+/// The ledger that a sharded server keeps in this slot.
+pub(crate) fn key_of_slot(prefix: &[u8], slot: usize) -> Vec<u8> {
     static NUMBERS: LazyLock<Vec<usize>> = LazyLock::new(lowest_numbers);
-    numbered_key(prefix, NUMBERS[slot::of_key(key)])
+    numbered_key(prefix, NUMBERS[slot])
 }
 
 fn numbered_key(prefix: &[u8], number: usize) -> Vec<u8> {
@@ -72,6 +72,17 @@ pub(crate) fn emptied_at(birth: &str) -> Option<Duration> {
     Some(Duration::from_micros(micros))
 }
 
+/// About how many bytes of a server's memory a member of this length takes.
+pub(crate) fn cost_of_member(length: usize) -> u64 {
+    length as u64 + 115
+}
+
+/// The bounds that enclose the copies of this key.
+pub(crate) fn copies_of(key: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let stem = [format!("k{}:", key.len()).as_bytes(), key].concat();
+    ([b"[", &*stem].concat(), [b"(", &*stem, b"~"].concat())
+}
+
 /// The key of which this member is a copy.
 pub(crate) fn copied_key(member: &[u8]) -> Option<&[u8]> {
     let mut parts = member.strip_prefix(b"k")?.splitn(2, |byte| *byte == b':');
@@ -84,13 +95,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_key_has_a_ledger_in_its_slot() {
-        for number in 0..2_000 {
-            let key = format!("lock:{number}");
-            let ledger = key_beside(b"lock:", key.as_bytes());
-            assert_eq!(slot::of_key(&ledger), slot::of_key(key.as_bytes()));
+    fn each_slot_has_a_ledger() {
+        use slot::Hashing::{FirstBraces, LastBraces};
+        for slot in 0..slot::SLOTS {
+            assert_eq!(FirstBraces.slot_of(&key_of_slot(b"lock:", slot)), slot);
+            assert_eq!(LastBraces.slot_of(&key_of_slot(b"{a}:", slot)), slot);
         }
-        assert_eq!(key_beside(b"", b"{ledger-0}"), main_key(b""));
+        let slot = FirstBraces.slot_of(b"ledger-0");
+        assert_eq!(key_of_slot(b"", slot), main_key(b""));
     }
 
     #[test]

@@ -397,7 +397,15 @@ impl MasterStates {
                     master.address
                 ),
             )
-        } else if let Some(master) = has(Protection::EvictableLedger) {
+        } else if let Some(master) = has(Protection::LedgerUnderHiddenPolicy)
+            .filter(|_| self.settings.quarantine == Quarantine::OFF)
+        {
+            let detail =
+                format!("{master} hides its `maxmemory-policy`, and the quarantine is off");
+            (Survives::Unknown, detail)
+        } else if let Some(master) =
+            has(Protection::EvictableLedger).or_else(|| has(Protection::LedgerUnderHiddenPolicy))
+        {
             if self.settings.quarantine == Quarantine::OFF {
                 return (Survives::No, NO_QUARANTINE.into());
             }

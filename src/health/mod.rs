@@ -195,6 +195,19 @@ impl fmt::Display for MasterStates {
                 write_forecast(f, incident, self.marker_forecast(*incident))?;
             }
         }
+        for master in &self.masters {
+            if let Some(cause) = master
+                .known_setup()
+                .and_then(|setup| setup.data_loss.as_ref())
+            {
+                let note = "has a quarantine from when the first client for locks has noticed that";
+                writeln!(
+                    f,
+                    "note: {} may have lost its data, and {note}: {cause}",
+                    master.address
+                )?;
+            }
+        }
         for heading in self.runbook() {
             writeln!(f, "runbook: for maintenance, follow \"{heading}\"")?;
         }

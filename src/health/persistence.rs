@@ -68,18 +68,20 @@ impl MasterStates {
     }
 
     fn marker_conditions(&self, incident: MarkerIncident, doubtful: usize) -> String {
-        let has_ledger = self
-            .known_setups()
-            .any(|setup| setup.protection == Protection::Ledger);
+        let ledgers = self.known_setups().filter_map(|setup| setup.ledger);
+        let largest_ledger = ledgers.max_by_key(|ledger| ledger.size);
         let mut conditions = vec![match incident {
             MarkerIncident::Restart => "if the servers keep their files".to_owned(),
             MarkerIncident::Crash => {
                 "those of the last seconds only with `appendfsync always`".to_owned()
             }
-            MarkerIncident::MemoryPressure if has_ledger => {
-                "evicted markers are found in the ledger".to_owned()
-            }
-            MarkerIncident::MemoryPressure => "a full server evicts nothing".to_owned(),
+            MarkerIncident::MemoryPressure => match largest_ledger {
+                Some(ledger) => format!(
+                    "those that were written or read while the server could evict are in the ledger, which {}",
+                    ledger.describe_size()
+                ),
+                None => "a full server evicts nothing".to_owned(),
+            },
         }];
         if doubtful > 0 {
             let all = self.masters().len();
@@ -107,8 +109,21 @@ fn marker_risk(master: &MasterState, incident: MarkerIncident) -> Option<(Surviv
     };
     let loss = match (incident, setup.persistence) {
         (MarkerIncident::MemoryPressure, _) => {
-            setup.protection.flaw()?;
-            format!("can evict them: {}", setup.protection.remedy())
+            match setup.ledger.and_then(|ledger| ledger.flaw()) {
+                _ if setup.protection.flaw().is_some() => {
+                    format!("can evict them: {}", setup.protection.remedy())
+                }
+                Some(flaw) => flaw,
+                None if setup.protection == Protection::LedgerUnderHiddenPolicy => {
+                    return unknown(
+                        "hides its maxmemory-policy, and can evict them if that is allkeys-*",
+                    );
+                }
+                None if setup.protection == Protection::Ledger && setup.ledger.is_none() => {
+                    return unknown("does not show its ledger");
+                }
+                None => return None,
+            }
         }
         (_, Persistence::AppendOnly) | (MarkerIncident::Restart, Persistence::Snapshots) => {
             return None;

@@ -51,37 +51,49 @@ pub(crate) enum Decision {
 /// the previous holder's lock, the read could arrive before the previous holder's commit. The other
 /// masters that reply might have no copy of the marker, and the job would run twice.
 pub(crate) async fn decide(
-    marker: &Marker,
+    marker: &mut Marker,
     job: &LeaseState,
     until_success: bool,
     progress: &WaitProgress,
 ) -> Result<Decision, LockError> {
     let masters = job.masters();
-    let limit = || progress.round_timeout(masters, marker.terms.ttl().as_duration());
-    let attempt = || async {
-        let is_committed = marker
-            .is_committed(masters, limit(), limit_for_all(masters))
-            .await?;
-        if is_committed {
-            Ok(Decision::Skip)
-        } else if until_success {
-            Ok(Decision::Run(None))
-        } else {
-            let pending = PendingMarker::acquire(marker, job, progress).await?;
-            Ok(Decision::Run(Some(pending)))
-        }
-    };
     let is_broken =
         |error: &LockError| error.is_due_to(|fault| matches!(fault, Fault::Broken { .. }));
-    let decided = match attempt().await {
+    let decided = match decide_once(marker, job, until_success, progress).await {
         // Retry after a broken connection here, because a request that does not wait makes only one
         // attempt.
-        Err(error) if is_broken(&error) => Box::pin(attempt()).await,
+        Err(error) if is_broken(&error) => {
+            Box::pin(decide_once(marker, job, until_success, progress)).await
+        }
         decided => decided,
     };
     match decided {
-        Err(error) => Err(Box::pin(explain_refusal(marker, masters, limit(), error)).await),
+        Err(error) => {
+            let limit = progress.round_timeout(masters, marker.terms.ttl().as_duration());
+            Err(Box::pin(explain_refusal(marker, masters, limit, error)).await)
+        }
         decided => decided,
+    }
+}
+
+async fn decide_once(
+    marker: &mut Marker,
+    job: &LeaseState,
+    until_success: bool,
+    progress: &WaitProgress,
+) -> Result<Decision, LockError> {
+    let masters = job.masters();
+    let limit = progress.round_timeout(masters, marker.terms.ttl().as_duration());
+    if marker
+        .is_committed(masters, limit, limit_for_all(masters))
+        .await?
+    {
+        Ok(Decision::Skip)
+    } else if until_success {
+        Ok(Decision::Run(None))
+    } else {
+        let pending = PendingMarker::acquire(marker, job, progress).await?;
+        Ok(Decision::Run(Some(pending)))
     }
 }
 
@@ -155,8 +167,9 @@ impl PendingMarker {
             terms: marker.terms,
             has_margin: false,
             is_leader: false,
+            leaves_key: false,
         };
-        let mut claim = attempt::send_to_all(&target, Action::Restore(life));
+        let mut claim = attempt::send_to_all_but(marker.refused_by, &target, Action::Restore(life));
         let wait = progress.attempt_timeout();
         if let Err(refusal) = attempt::count_votes(
             &mut claim,
@@ -239,7 +252,8 @@ impl PendingMarker {
         };
         // A commit changes only masters that have the pending marker. So send a committed copy to
         // each master that has not confirmed the commit.
-        copy_to(masters, masters.every().without(commit.replies().agreed()));
+        let recipients = masters.every().without(marker.refused_by);
+        copy_to(masters, recipients.without(commit.replies().agreed()));
         // From now on, whenever the job's lock is put back on a master, for example after a
         // restart, the marker is put back too.
         let hook = move |masters: &_, master| copy_to(masters, MasterSet::only(master));
@@ -381,7 +395,14 @@ pub(crate) async fn record_success(marker: &Marker, job: &LeaseState) -> Result<
         let masters = claim.live_masters();
         let quorum = masters.settings.quorum;
         let limit = masters.long_timeout(ttl);
-        let mut writes = set(&masters, masters.every(), &marker.key, &value, life);
+        let mut writes = set(
+            &masters,
+            masters.every(),
+            marker.refused_by,
+            &marker.key,
+            &value,
+            life,
+        );
         let mut round = AcquireRound::new(quorum, marker.terms, writes.started());
         let verdict = round::run(&mut round, &mut writes, limit, &mut Replies::vote).await;
         writes.log_verdict("record the run", &marker.key, verdict);

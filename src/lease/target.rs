@@ -28,6 +28,8 @@ pub(crate) struct Target<'a> {
     pub(crate) has_margin: bool,
     /// Whether the lock is that of a leader election. The token then marks its holder as a leader.
     pub(crate) is_leader: bool,
+    /// Whether a marker or a minimum hold must outlast the lock.
+    pub(crate) leaves_key: bool,
 }
 
 impl Target<'_> {
@@ -41,6 +43,7 @@ impl Target<'_> {
             terms: self.terms,
             has_margin: self.has_margin,
             is_leader: self.is_leader,
+            leaves_key: self.leaves_key,
         }
     }
 

@@ -21,6 +21,8 @@ pub(crate) struct Command {
     /// The TTL of the lease. If this is set, a master that can fail over keeps the key for at least
     /// this TTL plus [`ServerParams::margin`], so the lock survives a planned failover (S22).
     lease_to_outlive: Option<Ttl>,
+    /// The command asks for the lock of a job or of a minimum hold, which leave a key behind.
+    pub(crate) leaves_key: bool,
     pub(crate) server: ServerParams,
     pub(super) encoded: Encoded,
 }
@@ -44,6 +46,9 @@ pub(crate) struct LedgerParams {
     pub(crate) key: Arc<[u8]>,
     /// If this is set, the server refuses the command unless its ledger has this birth.
     pub(crate) birth: Option<Arc<str>>,
+    /// The size in bytes up to which the ledger gets further copies. `None` for no limit.
+    pub(crate) room: Option<u64>,
+    pub(crate) is_before_6_2: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,21 +142,6 @@ impl Action {
             Action::Release | Action::ReleaseAndWake(_) | Action::KeepFor(_)
         )
     }
-
-    /// Whether the action's script is called with `EVALSHA`, which requires that resending the
-    /// command after `NOSCRIPT` is safe. Releasing or joining a queue twice is harmless. An
-    /// acquisition is never resent after its release, as its reply is no longer awaited then (S7).
-    pub(crate) fn is_called_by_hash(self) -> bool {
-        matches!(
-            self,
-            Action::Take(_)
-                | Action::TakeFenced(_)
-                | Action::TakeShared(..)
-                | Action::Release
-                | Action::ReleaseAndWake(_)
-                | Action::Join(_)
-        )
-    }
 }
 
 impl Command {
@@ -177,6 +167,7 @@ impl Command {
             key,
             token,
             lease_to_outlive,
+            leaves_key: false,
             server: ServerParams::default(),
             encoded: Encoded::default(),
         })
@@ -184,7 +175,15 @@ impl Command {
 
     /// A copy of this command with one server's parameters.
     pub(crate) fn for_server(&self, server: ServerParams) -> Arc<Self> {
-        self.copy(self.action, server)
+        Arc::new(self.copy(self.action, server))
+    }
+
+    /// A copy of this command that [leaves a key](Self::leaves_key).
+    pub(crate) fn leaving_key(&self) -> Arc<Self> {
+        Arc::new(Self {
+            leaves_key: true,
+            ..self.copy(self.action, self.server.clone())
+        })
     }
 
     /// A copy of this command that ignores the lock's queue, for a server that can't keep queues.
@@ -194,18 +193,33 @@ impl Command {
             Action::TakeShared(ttl, _) => Action::TakeShared(ttl, None),
             other => other,
         };
-        self.copy(action, self.server.clone())
+        Arc::new(self.copy(action, self.server.clone()))
     }
 
-    fn copy(&self, action: Action, server: ServerParams) -> Arc<Self> {
-        Arc::new(Self {
+    fn copy(&self, action: Action, server: ServerParams) -> Self {
+        Self {
             action,
             key: self.key.clone(),
             token: self.token.clone(),
             lease_to_outlive: self.lease_to_outlive,
+            leaves_key: self.leaves_key,
             server,
             encoded: Encoded::default(),
-        })
+        }
+    }
+
+    /// Whether the command's script is called with `EVALSHA`, which requires that resending the
+    /// command after `NOSCRIPT` is safe. Releasing, extending, reading or joining a queue twice is
+    /// harmless. An acquisition is never resent after its release, as its reply is no longer awaited
+    /// then (S7). Without a ledger, extensions have short scripts or batches, and reads have none.
+    pub(crate) fn is_called_by_hash(&self) -> bool {
+        match self.action {
+            Action::Release | Action::ReleaseAndWake(_) | Action::Join(_) => true,
+            Action::Extend { .. } | Action::Check | Action::ReadMarker => {
+                self.server.ledger.is_some()
+            }
+            action => action.is_part_of_attempt(),
+        }
     }
 
     /// Whether this command records a run that counts, which a full server must accept too.

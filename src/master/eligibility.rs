@@ -30,9 +30,15 @@ pub(crate) struct Eligibility {
     pub(crate) key_prefix: Arc<[u8]>,
     pub(crate) accepted_risks: BTreeSet<Risk>,
     pub(crate) has_several_masters: bool,
+    /// The client takes no locks, so it neither creates nor changes a ledger.
+    pub(crate) only_looks: bool,
 }
 
 impl Eligibility {
+    pub(crate) fn accepts(&self, risk: Risk) -> bool {
+        self.accepted_risks.contains(&risk)
+    }
+
     /// Returns [`Fault::Quarantined`] if this action would grant a lock or a turn while the master
     /// is in quarantine. The command is then not sent.
     pub(crate) fn quarantine_refusal(

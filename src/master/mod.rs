@@ -43,7 +43,7 @@ pub use fault::Fault;
 pub(crate) use fault::{Diagnosis, Mistake};
 #[cfg(feature = "testing")]
 pub use memory::MemoryMaster;
-pub(crate) use protection::Protection;
+pub(crate) use protection::{LedgerState, Protection};
 pub(crate) use reply::{Inbox, LateReplies, ReplyTo};
 pub use state::MasterState;
 pub(crate) use state::{ClusterSetup, Persistence, Setup};
@@ -78,6 +78,11 @@ pub(crate) trait Master: Send + Sync {
     /// Whether the connected server hides its ids, so that each new connection has a pause.
     fn is_unidentified(&self) -> bool {
         false
+    }
+
+    /// Why the server is in quarantine for a lock with this TTL, if the cause is a loss of its data.
+    fn data_loss(&self, _: Ttl) -> Option<Arc<str>> {
+        None
     }
 
     /// Queues a release without awaiting its reply, even if the master is [silent](Fault::Silent).
@@ -163,6 +168,12 @@ pub(crate) trait Master: Send + Sync {
     /// The connections to the server. Must be polled in a tokio runtime.
     fn clients(&self) -> ReadFuture<'_, ClientList> {
         Box::pin(std::future::ready(Ok(ClientList::default())))
+    }
+
+    /// Searches for markers that have no copy in the ledger. That scans the database, so it is not
+    /// part of the routine health check.
+    fn count_markers_without_copy(&self) -> ReadFuture<'_, usize> {
+        Box::pin(std::future::ready(Ok(0)))
     }
 
     /// A warning if the master's host name leads to several unrelated servers. The check opens new

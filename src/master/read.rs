@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 
 use super::Fault;
 use crate::core::Ttl;
+use crate::format::value::Value;
 use crate::settings::shared::ConnectionName;
 
 /// About how many keys a server looks at for one [`Page`].
@@ -54,6 +55,15 @@ impl Content {
 pub(crate) struct Share {
     pub(crate) token: String,
     pub(crate) remaining: Duration,
+    /// The key is missing, and this was read from its copy in the ledger.
+    pub(crate) is_copy: bool,
+}
+
+impl Share {
+    /// Whether this is a committed marker, or a minimum hold.
+    pub(crate) fn is_committed(&self) -> bool {
+        Value::is_committed(self.token.as_bytes())
+    }
 }
 
 /// Some of the keys under a prefix.
@@ -67,7 +77,7 @@ pub(crate) struct Page {
 pub(crate) enum Cursor {
     /// A cursor of `SCAN`. A scan begins at 0.
     Keys(u64),
-    /// The lower bound of the remaining copies, for `ZRANGE BYLEX`.
+    /// The lower bound of the remaining copies, for a lexical range.
     Ledger(Vec<u8>),
 }
 

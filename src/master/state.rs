@@ -94,6 +94,18 @@ impl MasterState {
         self.warnings.push(warning);
     }
 
+    pub(crate) fn record_markers_without_copy(&mut self, count: usize) {
+        let setup = self.setup.as_mut().or(self.faulty_setup.as_mut());
+        if let Some(ledger) = setup.and_then(|setup| setup.ledger.as_mut()) {
+            ledger.markers_without_copy = count;
+            for warning in ledger.warnings() {
+                if !self.topics.contains_key(&*warning) {
+                    self.warn(Topic::Eviction, warning);
+                }
+            }
+        }
+    }
+
     /// Returns the less healthy of the states of two connections to one master. Both connections
     /// matter, because locks are acquired over one and extended over the other.
     pub(crate) fn worse(self, other: Self) -> Self {
@@ -129,6 +141,10 @@ pub(crate) struct Setup {
     /// `min-replicas-to-write` is set.
     pub(crate) needs_replicas: bool,
     pub(crate) protection: super::Protection,
+    /// `None` unless the server keeps copies in a ledger.
+    pub(crate) ledger: Option<super::LedgerState>,
+    /// Why the server's quarantine follows a loss of its data, if it does.
+    pub(crate) data_loss: Option<Arc<str>>,
     pub(crate) persistence: Persistence,
     /// A script can find out whether a command is allowed, without an entry in the `ACL LOG`.
     pub(crate) can_check_acl: bool,

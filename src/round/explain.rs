@@ -109,7 +109,13 @@ impl Masters {
         if self.settings.quorum.is_blocked_by(unidentified.count()) {
             return Some(QuarantineNote::Unidentified);
         }
-        self.settings.long_ttl(ttl).map(QuarantineNote::LongTtl)
+        let long_ttl = self.settings.long_ttl(ttl);
+        let ttl = Ttl::new(ttl).unwrap_or(Ttl::MIN);
+        let mut all = self.all.iter();
+        match all.find_map(|master| Some((master.address().clone(), master.data_loss(ttl)?))) {
+            Some((master, cause)) => Some(QuarantineNote::DataLoss(master, cause, long_ttl)),
+            None => long_ttl.map(QuarantineNote::LongTtl),
+        }
     }
 }
 
@@ -173,6 +179,7 @@ pub(crate) async fn explain(
             if sample.views().all(|view| view.answers > 0) {
                 masters.known_locks.insert(hash, label(&sample, masters));
             }
+            report.met_copy = has_copy(&sample);
             report.key_expires_in = seconds_to_expiry(&sample).filter(|_| keys.len() == 1);
             return error;
         }
@@ -208,6 +215,7 @@ pub(crate) async fn explain(
                 .quorum
                 .is_blocked_by(foreign(&view) + reading.faults.len())
     });
+    report.met_copy = has_copy(&reading);
     report.key_expires_in = seconds_to_expiry(&reading).filter(|_| keys.len() == 1);
     if wants_label && reading.views().any(|view| view.verdict() == Verdict::Held) {
         let label = label(&reading, masters);
@@ -224,6 +232,12 @@ async fn read_until<'a>(masters: &'a Masters, query: Query<'a>, deadline: Instan
     // A master that is still connecting must not hold up the error.
     let _ = timeout_at(deadline, reading.decide(Reading::is_decided)).await;
     reading
+}
+
+/// Whether some master knows the holder of the first key only from its ledger.
+fn has_copy(reading: &Reading<'_>) -> bool {
+    let mut shares = reading.contents(0).flat_map(Content::shares);
+    shares.any(|share| share.is_copy)
 }
 
 /// When the last copy of a holder's key expires, in whole seconds, rounded up. `None` if no token

@@ -15,7 +15,6 @@ use crate::coordinator::Masters;
 use crate::core::{AcquireRound, MasterSet, Refusal, Terms, Ttl};
 use crate::error::LockError;
 use crate::format::token::Token;
-use crate::format::value::Value;
 use crate::master::read::{Content, Query, Share};
 use crate::master::{Action, Command};
 use crate::round::read::Reading;
@@ -32,6 +31,9 @@ pub(crate) struct Marker {
     /// The nominal start of the run's period, if it has one.
     pub(crate) period_start: Option<SystemTime>,
     pub(crate) life: Life,
+    /// The masters that have refused the run, for example because their ledgers are full. If the
+    /// others make a quorum, the job runs, and these get no marker.
+    pub(crate) refused_by: MasterSet,
 }
 
 /// How long the masters keep a marker.
@@ -54,9 +56,9 @@ impl Marker {
 
     /// Returns whether any master has a committed copy, and if so restores it on the masters that
     /// lack it. `false` means that a quorum has no marker at all. A quorum must reply within
-    /// `limit`, the other masters within `limit_for_all`.
+    /// `limit`, the other masters within `limit_for_all`. Sets [`Self::refused_by`].
     pub(crate) async fn is_committed(
-        &self,
+        &mut self,
         masters: &Arc<Masters>,
         limit: Duration,
         limit_for_all: Duration,
@@ -74,10 +76,12 @@ impl Marker {
         .await;
         reads.log_verdict("check that no marker exists", &self.key, verdict);
         let has_copy = |reads: &Replies| !reads.committed().is_empty();
-        if !quorum.is_blocked_by(reads.unanswered().len()) {
+        // Masters that have no room for a new run don't keep the others from showing an earlier one.
+        if !quorum.is_blocked_by(reads.unanswered().without(reads.unsafe_masters()).len()) {
             let all = reads.await_reachable(limit_for_all, Some(&command), has_copy);
             all.await;
         }
+        self.refused_by = reads.unsafe_masters();
         if has_copy(&reads) {
             restore_missing(reads, command);
             return Ok(true);
@@ -103,7 +107,7 @@ pub(crate) fn limit_for_all(masters: &Masters) -> Duration {
 /// A committed copy of one of the keys that were read.
 pub(crate) fn committed_copy<'a>(reading: &'a Reading<'_>, key: usize) -> Option<&'a Share> {
     let mut copies = reading.contents(key).flat_map(Content::shares);
-    copies.find(|copy| Value::is_committed(copy.token.as_bytes()))
+    copies.find(|copy| copy.is_committed())
 }
 
 /// Copies the marker, in the background, to the masters that replied that they lack it. The source
@@ -142,18 +146,20 @@ fn restore_missing(mut reads: Replies, read: Arc<Command>) {
 }
 
 /// Sets a committed marker on each of `some` where the key is free. A stopped server executes this
-/// when it resumes.
+/// when it resumes. The `spared` masters are asked only if a verdict needs them.
 pub(crate) fn set(
     masters: &Arc<Masters>,
     some: MasterSet,
+    spared: MasterSet,
     key: &Arc<[u8]>,
     value: &str,
     life: Ttl,
 ) -> Replies {
     let value = Token::stored(value, false);
     let command = Command::new(Action::Restore(life), key.clone(), value);
-    let mut sets = Replies::send_to(some, masters, &command);
+    let mut sets = Replies::send_to(some.without(spared), masters, &command);
     sets.ask_skipped(sets.silent());
+    sets.skip(spared, &command);
     sets
 }
 
@@ -166,6 +172,6 @@ pub(crate) fn restore(
     life: Duration,
 ) {
     if let Some(life) = Ttl::new(life).ok().filter(|_| !some.is_empty()) {
-        set(masters, some, key, value, life).settle_in_background();
+        set(masters, some, MasterSet::EMPTY, key, value, life).settle_in_background();
     }
 }

@@ -258,6 +258,7 @@ mod tests {
         Share {
             token: token.into(),
             remaining: Duration::from_secs(seconds),
+            is_copy: false,
         }
     }
 

@@ -404,6 +404,11 @@ impl Replies {
         self.select(Slot::is_broken)
     }
 
+    /// The masters that were refused as unsafe.
+    pub(crate) fn unsafe_masters(&self) -> MasterSet {
+        self.select(|slot| matches!(slot.fault(), Some(Fault::Unsafe { .. })))
+    }
+
     /// The masters without an answer: not asked, still awaited, or failed.
     pub(crate) fn unanswered(&self) -> MasterSet {
         self.select(|slot| !matches!(slot, Slot::Replied { reply: Ok(_), .. }))

@@ -44,6 +44,7 @@ pub(crate) struct Settings {
     /// Sorted, for comparison with other clients.
     pub(crate) masters: Vec<ConfiguredMaster>,
     pub(crate) accepted_risks: BTreeSet<Risk>,
+    pub(crate) only_looks: bool,
 }
 
 impl Default for Settings {
@@ -68,6 +69,7 @@ impl Default for Settings {
             counter_life: Duration::from_secs(24 * 60 * 60),
             masters: Vec::new(),
             accepted_risks: BTreeSet::new(),
+            only_looks: false,
         }
     }
 }

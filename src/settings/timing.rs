@@ -132,6 +132,10 @@ pub(crate) const STABLE_CONNECTION: Duration = secs(1);
 /// core for a thousand clients.
 pub(crate) const INFO_POLL_INTERVAL: Duration = secs(5);
 
+/// The least pause between two scripts that remove expired copies from the ledger. One client then
+/// removes up to 10 000 copies a second.
+pub(crate) const SHORTEST_SWEEP_PAUSE: Duration = Duration::from_millis(25);
+
 /// How long the topology that a sentinel or cluster node has reported is reused for further
 /// lookups.
 pub(crate) const DISCOVERY_SHARED_FOR: Duration = ms(200);

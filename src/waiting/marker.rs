@@ -18,7 +18,7 @@ use crate::settings::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 
 /// Reads the job's marker, the key that records a run, without holding the lock. `true` proves that
 /// the job has run. `false` proves nothing, because a run may be under way.
-async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> bool {
+async fn has_run(lock: &Target<'_>, mut marker: Marker, progress: &WaitProgress) -> bool {
     // Reads would pile up on masters that hang.
     let reachable = lock.masters.reachable().len();
     if !lock.masters.settings.quorum.is_met_by(reachable) {

@@ -66,7 +66,7 @@ impl Top {
         let signals = signals.transpose().map_err(Shortage)?;
 
         let config = settings.config(output)?;
-        let redlock = crate::client(&config)?;
+        let redlock = crate::observer(&config)?;
         let prefix = &self.prefix.clone().unwrap_or_default();
         redlock.check_name(prefix.as_bytes())?;
         let rules = StatusRules {

@@ -99,6 +99,7 @@ impl Builder {
             key_prefix: settings.key_prefix.as_slice().into(),
             accepted_risks: settings.accepted_risks.clone(),
             has_several_masters: sources.len() > 1,
+            only_looks: settings.only_looks,
         };
         let timeouts = ConnectionTimeouts {
             short: settings.short_timeout(),

@@ -188,6 +188,14 @@ impl Builder {
         self
     }
 
+    /// For the subcommands that only look: the client neither creates nor changes a ledger. It would
+    /// miss a flush, so it must take no locks.
+    #[doc(hidden)]
+    pub fn only_look(mut self) -> Self {
+        self.settings.only_looks = true;
+        self
+    }
+
     /// Sets the callback that tells the `redquorum` command about
     /// [`events`](crate::coordinator::events).
     #[doc(hidden)]

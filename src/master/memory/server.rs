@@ -343,6 +343,7 @@ impl MemoryServer {
         let share = |(token, ends): (&String, &Instant)| Share {
             token: token.clone(),
             remaining: *ends - now,
+            is_copy: false,
         };
         match (&entry.value, &entry.expires) {
             (Value::Text(token), Some(ends)) if token.len() <= value::MAX_VALUE_LEN => {

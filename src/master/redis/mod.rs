@@ -83,6 +83,10 @@ impl Master for RedisMaster {
         session.is_ok_and(|session| session.status.generation.is_none())
     }
 
+    fn data_loss(&self, ttl: Ttl) -> Option<Arc<str>> {
+        self.link.session().ok()?.data_loss(ttl)
+    }
+
     fn send_unawaited(&self, release: &Arc<Command>) {
         self.link.send_unawaited(release);
     }
@@ -186,6 +190,10 @@ impl Master for RedisMaster {
 
     fn clients(&self) -> ReadFuture<'_, ClientList> {
         Box::pin(query::clients::list(&self.link))
+    }
+
+    fn count_markers_without_copy(&self) -> ReadFuture<'_, usize> {
+        Box::pin(query::ledger::count_markers_without_copy(&self.link))
     }
 
     fn address_warning(&self) -> BoxFuture<'_, Option<&'static str>> {

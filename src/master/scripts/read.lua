@@ -3,9 +3,27 @@
 -- Returns {the time in milliseconds, rows}. A row is {kind, milliseconds left, the value or the
 -- members and scores}.
 local FREE, DATA, NO_EXPIRY, STRING, SHARES, QUEUE = {0, 0, {}}, {1, 0, {}}, {5, 0, {}}, 2, 3, 4
+-- The kinds of a string and of shares that were evicted, and are read from the ledger.
+local COPIED_STRING, COPIED_SHARES = 6, 7
 -- In bytes. A member of a set costs as much time as 1 000 bytes of a string.
 local budget = 500000
 local has_strlen = true
+
+local function read_missing(key)
+  local copies, members = evicted(key, ARGV[2] + 1), {}
+  local first = copies[1]
+  if not first or first.kind == 'c' then
+    return FREE
+  elseif first.kind == 'x' then
+    return {COPIED_STRING, first.life, {first.value}}
+  end
+  for rank = ARGV[1] + 1, #copies do
+    table.insert(members, copies[rank].value)
+    table.insert(members, string.format('%.0f', copies[rank].ends))
+  end
+  budget = budget - 1000 * #copies
+  return {COPIED_SHARES, 0, members}
+end
 
 local function read(key)
   local left = redis.pcall('PTTL', key)
@@ -14,7 +32,7 @@ local function read(key)
     left = call_typed('GET', key) == false and -2 or redis.call('PTTL', key)
   end
   if left == -2 then
-    return FREE
+    return read_missing(key)
   elseif left == -1 then
     local length = redis.pcall('STRLEN', key)
     local is_other_type = type(length) == 'table' and string.find(length.err, '^%-?WRONGTYPE')

@@ -172,6 +172,7 @@ pub enum Outcome<T> {
 impl<K: Kind> Once<K> {
     fn new(mut request: Request<K>, schedule: Schedule) -> Self {
         request.options.is_open_ended = false;
+        request.options.is_job = true;
         Self {
             request: request.auto_extend(),
             schedule,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use crate::InvalidRequest;
+use crate::core::MasterSet;
 use crate::core::Ttl;
 use crate::format::marker;
 use crate::lease::target::Target;
@@ -119,6 +120,7 @@ impl Schedule {
                 terms,
                 period_start: start,
                 life,
+                refused_by: MasterSet::EMPTY,
             }
         }
     }

@@ -152,8 +152,8 @@ impl<K: Kind> Once<K> {
         // the lock at once. `PreparedRun::commit` turns it on again if the run starts.
         lease.claim().keep_taken_for(Duration::ZERO);
         for _ in 0..MAX_DECISIONS_PER_ATTEMPT {
-            let marker = due_marker();
-            let decision = marker::decide(&marker, lease, self.until_success, progress).await?;
+            let mut marker = due_marker();
+            let decision = marker::decide(&mut marker, lease, self.until_success, progress).await?;
             let Decision::Run(pending) = decision else {
                 return Ok(None);
             };
@@ -181,7 +181,7 @@ impl<K: Kind> Once<K> {
 async fn fail_unless_already_ran(
     mut error: LockError,
     lock: &Target<'_>,
-    marker: Marker,
+    mut marker: Marker,
     progress: &WaitProgress,
 ) -> Result<(), LockError> {
     if !matches!(

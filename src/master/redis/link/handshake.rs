@@ -159,7 +159,6 @@ async fn start_session(
     let lost = link.last_connection();
     let address = dial.endpoint.name_in_redirects();
     facts.runs_scripts = found.capabilities.runs_scripts();
-    facts.reports_flushes = found.capabilities.tracks_keys;
     let admission = async {
         tokio::try_join!(
             ping(&connection),
@@ -195,7 +194,9 @@ async fn start_session(
         endpoint: dial.endpoint.clone(),
         capabilities: found.capabilities,
         batch_policy: Default::default(),
-        is_sharded: AtomicBool::new(found.first_write.is_sharded || status.ledger.is_sharded),
+        is_sharded: AtomicBool::new(
+            found.first_write.is_sharded || status.ledger.sharding.is_some(),
+        ),
         has_lost_scripts: AtomicBool::new(false),
         harmless_flushes: Default::default(),
         denied_queues: Default::default(),

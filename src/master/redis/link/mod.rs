@@ -30,6 +30,7 @@ mod address;
 pub(super) mod backlog;
 mod commands;
 mod handshake;
+mod ledger;
 mod liveness;
 mod parked;
 mod reconnect;

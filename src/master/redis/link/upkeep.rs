@@ -2,10 +2,10 @@
 
 use std::future::pending;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::handshake;
 use super::liveness::Liveness;
+use super::{handshake, ledger};
 use crate::core::LimitedPause;
 use crate::master::Topic;
 use crate::master::redis::link::Link;
@@ -30,7 +30,7 @@ pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> Cause {
     tokio::select! {
         biased;
         cause = check_server(link, session) => cause,
-        cause = keep_ledger_in_use(link, session) => cause,
+        cause = ledger::run(link, session) => cause,
         cause = watch_for_failover(link, session) => cause,
         cause = end_limited_pause(link, session) => cause,
         cause = watch_silent_node(link, session) => cause,
@@ -46,8 +46,9 @@ async fn check_server(link: &Link, session: &Session) -> Cause {
     } else {
         0
     };
+    let mut eviction = link.master_info.latest_eviction.subscribe();
     loop {
-        sleep(INFO_POLL_INTERVAL).await;
+        let _ = timeout(INFO_POLL_INTERVAL, eviction.changed()).await;
         if session.status.disqualified.is_some() {
             return Cause::NotMaster;
         }
@@ -78,22 +79,6 @@ async fn check_server(link: &Link, session: &Session) -> Cause {
             let _ = link.await_reply(probe_writes(session)).await;
         }
     }
-}
-
-/// Reads a ledger that the server can evict, so that it counts as recently used. Otherwise a busy
-/// cache could evict each new ledger before its quarantine is over, and would never grant a lock.
-async fn keep_ledger_in_use(link: &Link, session: &Session) -> Cause {
-    let ledger = &session.status.ledger;
-    while ledger.is_evictable() {
-        sleep(CONFIRM_INTERVAL).await;
-        until_responsive(link).await;
-        // `check_server` deals with errors.
-        let reading = ledger.is_still_there(&session.connection);
-        if let Ok(false) = link.await_reply(reading).await {
-            return Cause::Changed;
-        }
-    }
-    pending().await
 }
 
 /// Waits until a silent connection replies, so that no periodic check is written between an

@@ -4,5 +4,6 @@ pub(super) mod clients;
 mod features;
 pub(super) mod health;
 mod host_name;
+pub(super) mod ledger;
 pub(super) mod read;
 pub(super) mod setup;

@@ -156,7 +156,7 @@ async fn call_read_script(
         1
     };
     let command = |sends_source: bool| -> Cmd {
-        let ledger = session.ledger_key(&query.keys[0]);
+        let ledger = session.ledger_for_reading(&query.keys[0]);
         let script = if ledger.is_some() {
             READ.with_ledger()
         } else {
@@ -169,9 +169,8 @@ async fn call_read_script(
             call.arg(with_tag(session, key));
         }
         // A read is no vote, so it accepts a ledger with any birth.
-        let birth = ledger.is_some().then_some("");
-        call.arg((ledger.as_deref(), rank, rank + members - 1, birth))
-            .take()
+        let (key, arguments) = ledger.as_ref().map(|of| (&*of.key, of.arguments())).unzip();
+        call.arg((key, rank, rank + members - 1, arguments)).take()
     };
     let reply = async {
         if session.capabilities.has_loaded_scripts {
@@ -194,19 +193,25 @@ async fn call_read_script(
 
 fn parse_row((kind, left, words): KeyRow, now: u64) -> Content {
     let text = |word: &Vec<u8>| String::from_utf8_lossy(word).into_owned();
+    let is_copy = matches!(kind, 6 | 7);
     let share = |pair: &[Vec<u8>]| {
         let token = text(&pair[0]);
         let ends = text(&pair[1]).parse::<f64>().ok()?;
         let remaining = Duration::from_millis((ends as u64).checked_sub(now)?);
-        (!value::Value::is_foreign(&token)).then_some(Share { token, remaining })
+        (!value::Value::is_foreign(&token)).then_some(Share {
+            token,
+            remaining,
+            is_copy,
+        })
     };
     match (kind, &*words) {
         (0, _) => Content::Free,
-        (2, [value]) => Content::Exclusive(Share {
+        (2 | 6, [value]) => Content::Exclusive(Share {
             token: text(value),
             remaining: Duration::from_millis(left),
+            is_copy,
         }),
-        (3, _) => {
+        (3 | 7, _) => {
             let mut shares: Vec<Share> = words.chunks_exact(2).filter_map(share).collect();
             // A reader that extends its lock between two pages moves in the sorted set, and may be
             // read twice.
@@ -240,7 +245,8 @@ async fn scan_keys(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Faul
         .map(|key| session.without_tag(key).into())
         .collect();
     // A sharded server has too many ledgers to search.
-    let has_one_ledger = session.status.ledger.has_copies && !session.status.ledger.is_sharded;
+    let has_one_ledger =
+        session.status.ledger.heeds_copies && session.status.ledger.sharding.is_none();
     let next = match cursor {
         0 => has_one_ledger.then(|| Cursor::Ledger(ledger::COPIES.0.into())),
         cursor => Some(Cursor::Keys(cursor)),
@@ -251,9 +257,9 @@ async fn scan_keys(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Faul
 /// Finds the keys that have a copy in the ledger, because `SCAN` misses those that were evicted.
 async fn scan_ledger(link: &Link, prefix: &[u8], from: &[u8]) -> Result<Page, Fault> {
     let session = usable_session(link, SINGLE_TRY_TIMEOUT).await?;
-    let mut range = cmd("ZRANGE");
-    range.arg((&*session.status.ledger.key, from, ledger::COPIES.1));
-    range.arg(("BYLEX", "LIMIT", 0, KEYS_PER_SCAN));
+    let opened = &session.status.ledger;
+    let params = opened.params(opened.key.clone(), None);
+    let range = params.range(from, ledger::COPIES.1.as_bytes(), KEYS_PER_SCAN);
     let copies: Vec<Vec<u8>> =
         receive(&session, SINGLE_TRY_TIMEOUT, session.connection.ask(range)).await?;
     let keys = copies
@@ -278,7 +284,7 @@ async fn usable_session(link: &Link, limit: Duration) -> Result<Arc<Session>, Fa
     session.status.disqualified.clone().map_or(Ok(session), Err)
 }
 
-async fn receive<T: FromRedisValue>(
+pub(super) async fn receive<T: FromRedisValue>(
     session: &Session,
     after: Duration,
     reply: impl Future<Output = RedisResult<Value>>,
@@ -305,6 +311,6 @@ fn mismatched_reply() -> Fault {
     Fault::broken("an answer to another command than a read")
 }
 
-fn with_tag(session: &Session, key: &[u8]) -> Vec<u8> {
+pub(super) fn with_tag(session: &Session, key: &[u8]) -> Vec<u8> {
     [session.tag.as_deref().unwrap_or_default().as_bytes(), key].concat()
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 use ::redis::{RedisResult, cmd};
 use tokio::time::timeout;
 
+use crate::core::Ttl;
 use crate::master::redis::link::Link;
 use crate::master::redis::route::SlotMap;
 use crate::master::redis::session::Session;
 use crate::master::redis::voter::{Info, expiry_warning};
-use crate::master::{ClusterSetup, Persistence, Setup, Topic};
+use crate::master::{ClusterSetup, LedgerState, Persistence, Setup, Topic};
 
 const TWO_PRIMARIES: &str = "if its address leads to a promoted replica and to this server as a primary, a lock can get two holders";
 
@@ -28,7 +29,11 @@ pub(crate) async fn read(
     link: &Link,
     session: &Session,
 ) -> RedisResult<(Setup, Vec<(Topic, Arc<str>)>)> {
-    let (info, cluster) = tokio::try_join!(Info::ask(&session.connection), read_cluster(session))?;
+    let (info, cluster, ledger) = tokio::try_join!(
+        Info::ask(&session.connection),
+        read_cluster(session),
+        super::ledger::measure(session),
+    )?;
     let group = link
         .discovery
         .as_ref()
@@ -41,6 +46,8 @@ pub(crate) async fn read(
             .filter(|group| group.needs_all_sentinels())
             .map(|_| NO_SPARE_SENTINEL),
         cluster,
+        ledger,
+        data_loss: session.data_loss(Ttl::MIN),
         protection: session
             .status
             .ledger
@@ -49,6 +56,8 @@ pub(crate) async fn read(
     };
     let mut warnings = info.warnings();
     warnings.extend(info.eviction_warning(setup.protection));
+    let flaws = ledger.iter().flat_map(LedgerState::warnings);
+    warnings.extend(flaws.map(|warning| (Topic::Eviction, warning.into())));
     let expiry = expiry_warning(&session.connection, &info).await?;
     warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
     let sentinels = group.and_then(|group| group.warning());

@@ -98,7 +98,8 @@ pub(super) fn slots(voters: usize) -> impl Iterator<Item = usize> {
 /// The hash tag that puts a voter's keys into this slot. All clients compute the same tag.
 pub(super) fn tag(slot: usize) -> String {
     let mut numbers = (0..).map(|number: usize| number.to_string());
-    let number = numbers.find(|number| slot::of_key(number.as_bytes()) == slot);
+    let number =
+        numbers.find(|number| slot::Hashing::FirstBraces.slot_of(number.as_bytes()) == slot);
     format!("{{{}}}", number.expect("each slot has its numbers"))
 }
 
@@ -113,7 +114,10 @@ mod tests {
         assert_eq!(slots(3).collect::<Vec<_>>(), [2_730, 8_192, 13_653]);
         for voters in [1, 2, 3, 5, 64] {
             for slot in slots(voters) {
-                assert_eq!(slot::of_key(tag(slot).as_bytes()), slot);
+                assert_eq!(
+                    slot::Hashing::FirstBraces.slot_of(tag(slot).as_bytes()),
+                    slot
+                );
             }
         }
     }

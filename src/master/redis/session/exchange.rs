@@ -31,7 +31,7 @@ impl Session {
         commands: Vec<QueuedCommand>,
     ) -> impl Future<Output = Vec<QueuedCommand>> {
         let can_batch = self.capabilities.runs_scripts() && !self.is_sharded();
-        let batches = if can_batch && !self.status.ledger.has_copies {
+        let batches = if can_batch && !self.status.ledger.heeds_copies {
             self.batch_policy.allowed()
         } else {
             BatchKinds::NONE
@@ -45,7 +45,9 @@ impl Session {
         let has_lost_scripts = self.has_lost_scripts.swap(false, Ordering::Relaxed);
         let sending = self.send(refused, BatchKinds::NONE, has_lost_scripts);
         if has_lost_scripts {
-            let loading = self.connection.load_scripts(self.status.ledger.has_copies);
+            let loading = self
+                .connection
+                .load_scripts(self.status.ledger.heeds_copies);
             tokio::join!(loading, sending).1
         } else {
             sending.await

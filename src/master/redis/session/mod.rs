@@ -202,6 +202,11 @@ impl Session {
         {
             return Some(Fault::no_read_locks());
         }
+        if (command.leaves_key || action == Action::ReadMarker)
+            && let Some(fault) = self.master_info.refusal_of_lasting_key(&self.status)
+        {
+            return Some(fault);
+        }
         if matches!(action, Action::Join(_)) && !self.has_queue_for(&command.key) {
             return Some(Fault::rejected("it keeps no queue for this lock", None));
         }
@@ -354,7 +359,7 @@ impl Session {
         }
         let is_plain_set =
             matches!(command.action, Action::Take(_)) && command.server.ledger.is_none();
-        let is_by_hash = !sends_source && command.action.is_called_by_hash() && !is_plain_set;
+        let is_by_hash = !sends_source && command.is_called_by_hash() && !is_plain_set;
         if is_by_hash && error == ServerError::NoScript {
             self.has_lost_scripts.store(true, Ordering::Relaxed);
             return Some(command.clone());
@@ -403,6 +408,11 @@ impl Session {
         answer: RedisResult<Value>,
         asked: Moment,
     ) -> Reply {
+        if let (Action::ReadMarker, Some(_), Ok(Value::Int(size @ 0..))) =
+            (command.action, &command.server.ledger, &answer)
+        {
+            return self.reply_without_room(*size as u64);
+        }
         let eligibility = &self.master_info.eligibility;
         let error = ServerError::of_answer(&answer);
         let mut reply = protocol::parse_reply(command, answer);

@@ -16,8 +16,8 @@ pub(crate) const CLUSTER_NODE_WARNING: &str = "it is one node of a cluster, and 
 const MAY_VOTE_TWICE: &str = "it can't be identified, so it may be the same server as another master, and would have two \
     votes: allow +info, undo a renaming of INFO, or use a server with a run_id";
 
-const EVICTS_MARKERS: &str = "it can evict any key, so it may forget that a job has run: set its maxmemory-policy to \
-    volatile-lru or noeviction";
+const EVICTS_MARKERS: &str = "it can evict any key, so it may forget that a job has run, or end a minimum hold early: set its \
+    maxmemory-policy to volatile-lru or noeviction";
 
 impl MasterInfo {
     /// Why this server is refused, if it is.
@@ -36,22 +36,26 @@ impl MasterInfo {
             may_vote_twice.then(|| (Risk::Identity, MAY_VOTE_TWICE.into())),
             eviction.map(|(_, text)| (Risk::Eviction, text)),
         ];
-        let accepted = &self.eligibility.accepted_risks;
         let mut hazards = hazards.into_iter().flatten();
-        let (risk, cause) = hazards.find(|(risk, _)| !accepted.contains(risk))?;
+        let (risk, cause) = hazards.find(|(risk, _)| !self.eligibility.accepts(*risk))?;
         Some(Fault::Unsafe { risk, cause })
+    }
+
+    /// The refusal of a job or a minimum hold, on a server that can evict their keys for good.
+    pub(crate) fn refusal_of_lasting_key(&self, status: &ServerStatus) -> Option<Fault> {
+        let risk = Risk::Eviction;
+        let is_refused = status.ledger.eviction == Eviction::AllKeys
+            && status.disqualified.is_none()
+            && !self.eligibility.accepts(risk);
+        is_refused.then(|| {
+            let cause = EVICTS_MARKERS.into();
+            Fault::Unsafe { risk, cause }
+        })
     }
 
     /// The server's hazard, if it rules this action out. A lock that was granted before the hazard
     /// appeared may depend on this master, so its key may still be put back.
     pub(crate) fn hazard_refusal(&self, status: &ServerStatus, action: Action) -> Option<Fault> {
-        if action == Action::ReadMarker
-            && status.ledger.eviction == Eviction::AllKeys
-            && !self.eligibility.accepted_risks.contains(&Risk::Eviction)
-        {
-            let (risk, cause) = (Risk::Eviction, EVICTS_MARKERS.into());
-            return Some(Fault::Unsafe { risk, cause });
-        }
         let hazard = status.hazard.as_ref()?;
         let is_refused = match action {
             Action::Restore(_) => !self.has_met_safe_server.load(Relaxed),

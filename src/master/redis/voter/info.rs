@@ -29,6 +29,9 @@ const OTHER_TYPES_WARNING: &str = "its SET NX ignores keys of other types, so re
 const ACTIVE_REPLICA_WARNING: &str = "it is an active replica of KeyDB, so it and its peers can each grant the same lock: \
     use a server without active replication";
 
+const FLUSHED: &str =
+    "its ledger of locks was missing, and one of its databases has been flushed or swapped";
+
 /// The `maxmemory_policy` that Dragonfly reports when it runs with `--cache_mode`.
 const CACHE_MODE: &str = "eviction";
 
@@ -37,7 +40,7 @@ const CACHE_MODE: &str = "eviction";
 const LONGEST_UPTIME: Duration = Duration::from_secs(20 * 365 * 24 * 60 * 60);
 
 /// The parsed reply to `INFO`. Any field may be missing, because of an ACL or a proxy.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Info {
     pub(crate) run_id: Option<Arc<str>>,
     pub(super) replid: Option<Arc<str>>,
@@ -87,6 +90,15 @@ pub(crate) struct Info {
     pub(super) has_evicted: bool,
     /// The server has flushed or swapped a database. Only [`Self::ask_statistics`] finds that out.
     pub(super) has_flushed: bool,
+    /// The server has swapped databases, or moved or restored keys. Known like `has_flushed`.
+    pub(super) has_moved_keys: bool,
+    /// The size of the server's memory in bytes. If its limit is hidden, this is the most that it
+    /// has used, once it has evicted a key.
+    pub(super) memory: Option<u64>,
+    /// The server has `ZRANGEBYLEX`, but not `ZRANGE … BYLEX`, which the documented ACL allows.
+    pub(super) is_before_6_2: bool,
+    /// About how many connections the clients of this library have: each subscribes to one channel.
+    pub(super) own_connections: u32,
     /// The connections of all clients, also those of other applications.
     pub(super) connections: u64,
     pub(super) replicas: u64,
@@ -180,8 +192,34 @@ impl Info {
             ),
             None => ("its hidden maxmemory-policy".into(), protection.remedy()),
         };
-        let text = format!("{cause} {}: {remedy}", protection.flaw()?);
+        // Under these policies, reading the ledger does not keep it.
+        let is_kept_by_use = !matches!(
+            self.policy.as_deref(),
+            Some("allkeys-random" | "allkeys-lrm")
+        );
+        let pauses = match protection == Protection::EvictableLedger && !is_kept_by_use {
+            true => "; it evicts the ledger even while clients run, so the pauses keep recurring",
+            false => "",
+        };
+        let text = format!("{cause} {}{pauses}: {remedy}", protection.flaw()?);
         Some((Topic::Eviction, text.into()))
+    }
+
+    pub(super) fn may_have_evicted_ledger(&self) -> bool {
+        self.has_evicted && self.eviction.may_take_ledger()
+    }
+
+    /// Why a ledger counts as lost on this server, as far as can be told.
+    pub(super) fn cause_of_lost_ledger(&self) -> Arc<str> {
+        if !self.may_have_evicted_ledger() {
+            return FLUSHED.into();
+        }
+        let policy = self.policy.as_deref().unwrap_or("(hidden)");
+        let cause = format!(
+            "its maxmemory-policy {policy} may have evicted the ledger of locks, which recurs whenever the cache \
+             turns over while no client runs (set the policy to volatile-lru or noeviction, or accept the risk `eviction`)"
+        );
+        cause.into()
     }
 
     /// Why the server may grant a lock twice, or let a lock destroy other data.
@@ -297,6 +335,15 @@ impl Info {
         let has_redis_code = !is_garnet && !is_kvrocks && !fields.contains_key("dragonfly_version");
         let version = fields.get("redis_version").filter(|_| has_redis_code);
         let version = version.and_then(|version| parse_version(version));
+        let has_evicted = number("evicted_keys") > Some(0);
+        let has_run = |commands: &[&str]| {
+            let line = |command| fields.get(&*format!("cmdstat_{command}"));
+            let mut lines = commands.iter().filter_map(line);
+            lines.any(|line| !line.starts_with("calls=0,"))
+        };
+        let peak_memory = number("used_memory_peak").or(number("used_memory"));
+        let channels = number("pubsub_channels").filter(|channels| *channels > 0);
+        let own_connections = channels.or(number("connected_clients"));
         Self {
             run_id: id("run_id").map(|id| (*id).into()),
             replid: id("master_replid").map(|id| (*id).into()),
@@ -334,14 +381,17 @@ impl Info {
                 Some(policy) if policy.starts_with("allkeys-") || *policy == CACHE_MODE => {
                     Eviction::AllKeys
                 }
-                _ => Eviction::KeysWithTtl,
+                Some(policy) if policy.contains("volatile") => Eviction::KeysWithTtl,
+                _ => Eviction::Hidden,
             },
             policy: policy.map(sanitize),
-            has_evicted: number("evicted_keys") > Some(0),
-            has_flushed: ["cmdstat_flushdb", "cmdstat_flushall", "cmdstat_swapdb"]
-                .iter()
-                .filter_map(|name| fields.get(name))
-                .any(|line| !line.starts_with("calls=0,")),
+            has_evicted,
+            has_flushed: has_run(&["flushdb", "flushall", "swapdb"]),
+            has_moved_keys: has_run(&["swapdb", "move", "restore", "restore-asking", "debug"]),
+            memory: number("maxmemory").or(peak_memory.filter(|_| has_evicted)),
+            is_before_6_2: version.is_some_and(|version| version < [6, 2, 0]),
+            own_connections: own_connections
+                .map_or(0, |count| count.try_into().unwrap_or(u32::MAX)),
             connections: number("connected_clients").unwrap_or_default(),
             replicas: number("connected_slaves").unwrap_or_default(),
             replica_lines: (0..)

@@ -1,6 +1,6 @@
 //! Identifies the server on each new connection, and decides when the server may vote (S13, S14).
 //! [`MasterInfo::admit`] reads the server's age from `INFO` or from a stamp (`stamp.rs`), and
-//! compares the server with those seen before. `ledger.rs` notices a flush. `switchover.rs`
+//! compares the server with those seen before. `ledger/` notices a flush. `switchover.rs`
 //! and `pause.rs` shorten the wait.
 
 mod address_checks;
@@ -65,6 +65,9 @@ pub(crate) struct MasterInfo {
     address_check_jitter: PerProcess<Mutex<Option<f64>>>,
     /// Whether any server of this master was not refused, so that it may have granted locks.
     has_met_safe_server: AtomicBool,
+    /// The eviction policy that the latest connection has found. The others check theirs when it
+    /// changes, because a lock may get a copy over one connection, and be released over another.
+    pub(crate) latest_eviction: watch::Sender<Option<Eviction>>,
     master_index: usize,
     route: Route,
     history: Inherited<History>,
@@ -132,6 +135,7 @@ impl MasterInfo {
             last_prompt_check: Inherited::default(),
             address_check_jitter: PerProcess::new(),
             has_met_safe_server: AtomicBool::new(false),
+            latest_eviction: watch::Sender::new(None),
             eligibility,
             master_index,
             route,
@@ -188,13 +192,19 @@ impl MasterInfo {
         if lock(&self.history).has_seen_ledger(info.instance_id().as_deref()) {
             facts.past = Past::MayHaveExisted;
         }
+        // `sync_stamp` adds to `info` meanwhile.
+        let found = info.clone();
         let (ledger, stamp, proof, ()) = tokio::try_join!(
             biased;
-            Ledger::open(connection, &self.eligibility, info.eviction, facts),
+            Ledger::open(connection, &self.eligibility, &found, facts),
             self.sync_stamp(connection, &mut info),
             self.read_proof(connection, &server),
             pause.begin_or_join(connection, &self.eligibility),
         )?;
+        ledger.start(connection, &self.eligibility, &info).await?;
+        if info.time.is_none() && ledger.loss.is_some() {
+            info.time = server_time(connection).await?;
+        }
         let mut warnings = info.warnings();
         warnings.extend(info.eviction_warning(ledger.protection(&self.eligibility)));
         let expiry = expiry_warning(connection, &info).await?;
@@ -266,7 +276,7 @@ impl MasterInfo {
         Ok(info.generation().is_none_or(is_same)
             && status
                 .ledger
-                .is_unchanged(connection, &self.eligibility)
+                .is_unchanged(connection, &self.eligibility, &info)
                 .await?)
     }
 
@@ -317,7 +327,7 @@ impl MasterInfo {
             return stamp::date_server(connection, prefix, &name, time, info.eviction).await;
         }
         // A restart resets the statistics, which are the only sign of an evicted ledger.
-        let may_be_durable = info.has_no_repl_backlog && info.eviction != Eviction::AllKeys;
+        let may_be_durable = info.has_no_repl_backlog && !info.eviction.may_take_ledger();
         if may_be_durable && syncs_always(connection).await? {
             let start = time.saturating_sub(info.uptime.unwrap_or_default());
             let since = stamp::store_if_absent(
@@ -389,6 +399,10 @@ impl MasterInfo {
             }
             server_term
         };
+        self.latest_eviction.send_if_modified(|latest| {
+            let earlier = latest.replace(info.eviction);
+            earlier.is_some_and(|earlier| earlier != info.eviction)
+        });
         let hazard = self.hazard(&info, &ledger);
         self.has_met_safe_server.fetch_or(hazard.is_none(), Relaxed);
         Ok(ServerStatus {

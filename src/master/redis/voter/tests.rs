@@ -11,6 +11,7 @@ fn master_info() -> MasterInfo {
         key_prefix: Arc::default(),
         accepted_risks: Default::default(),
         has_several_masters: false,
+        only_looks: false,
         drift: Default::default(),
         on_warning: Arc::new(|_, _, _| {}),
     };

@@ -151,7 +151,7 @@ impl Connection {
         let usual = script::CALLED_BY_HASH.into_iter().map(|script| &**script);
         let scripts: Vec<&LuaScript> = if with_ledger {
             usual
-                .chain([&*script::SET])
+                .chain(script::CALLED_BY_HASH_WITH_LEDGER.map(|script| &**script))
                 .map(LuaScript::with_ledger)
                 .collect()
         } else {

@@ -18,8 +18,8 @@ const COUNT_LIMIT: i64 = 1 << 53;
 pub(crate) fn encode(command: &Command, sends_source: bool) -> Cmd {
     match (script::for_command(command), command.action) {
         (None, Action::Take(ttl) | Action::Restore(ttl)) => set_if_free(command, ttl),
-        (Some(script), action) => {
-            let script = script.call(sends_source || !action.is_called_by_hash());
+        (Some(script), _) => {
+            let script = script.call(sends_source || !command.is_called_by_hash());
             let mut call = Cmd::with_capacity(9, 192 + script.1.len() + 2 * command.key.len());
             call.arg(script);
             match &command.server.ledger {
@@ -123,7 +123,7 @@ fn name(command: &Cmd) -> String {
     }
 }
 
-/// Like [`add_arguments`], with the ledger as the last key, and its birth as the last argument.
+/// Like [`add_arguments`], with the ledger as the last key, and its arguments last.
 fn add_arguments_with_ledger(script: &mut Cmd, command: &Command, ledger: &LedgerParams) {
     let mut own = Cmd::with_capacity(8, 192 + 2 * command.key.len());
     add_arguments(&mut own, command);
@@ -140,7 +140,26 @@ fn add_arguments_with_ledger(script: &mut Cmd, command: &Command, ledger: &Ledge
     for argument in words {
         script.arg(argument);
     }
-    script.arg(ledger.birth.as_deref().unwrap_or_default());
+    script.arg(ledger.arguments());
+}
+
+impl LedgerParams {
+    /// The arguments that `ledger/base.lua` takes.
+    pub(crate) fn arguments(&self) -> (&str, String, u8) {
+        let room = self.room.map(|room| room.to_string()).unwrap_or_default();
+        let birth = self.birth.as_deref().unwrap_or_default();
+        (birth, room, self.is_before_6_2.into())
+    }
+
+    /// Reads up to so many members between two lexical bounds.
+    pub(crate) fn range(&self, from: &[u8], to: &[u8], most: usize) -> Cmd {
+        let (name, option) = match self.is_before_6_2 {
+            true => ("ZRANGEBYLEX", None),
+            false => ("ZRANGE", Some("BYLEX")),
+        };
+        let arguments = (&*self.key, from, to, option, "LIMIT", 0, most);
+        cmd(name).arg(arguments).take()
+    }
 }
 
 /// The number of keys, with which [`add_arguments`] has begun.
@@ -231,11 +250,12 @@ pub(crate) fn parse_reply(command: &Command, answer: RedisResult<Value>) -> Repl
         (Action::Take(_) | Action::Restore(_), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::TakeShared(..), Ok(Value::Int(2))) => Ok(Answer::No),
         (Action::TakeFenced(_), Ok(Value::Int(count))) => parse_count(count),
-        (Action::TakeFenced(_), Ok(Value::Nil)) => Ok(Answer::No),
+        (Action::TakeFenced(_) | Action::Raise { .. }, Ok(Value::Nil)) => Ok(Answer::No),
         (Action::ReleaseAndWake(_), Ok(Value::Int(2))) => Ok(Answer::WokeAnother),
         (Action::Join(_), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::Join(_), Ok(value)) => parse_advice(&value),
-        // These are replies to `SET … IFEQ`, which is used on a server without scripts.
+        // These are replies to `SET … IFEQ`, which is used on a server without scripts, or come from
+        // `change_lock` in `ledger/lock.lua`.
         (action, Ok(Value::Okay)) if may_be_conditional_set(action) => Ok(Answer::Yes),
         (action, Ok(Value::Nil)) if may_be_conditional_set(action) => Ok(Answer::No),
         (_, Ok(Value::Int(answer @ 0..=1))) if !never_replies_with_integer(command) => {

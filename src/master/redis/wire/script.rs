@@ -26,18 +26,17 @@ macro_rules! source {
 /// script, and the statement that runs it as the function `script`.
 macro_rules! ledger_forms {
     ($($name:ident: $($file:literal),* => $ending:literal;)+) => {
-        $(const $name: (&str, &str) = (source!("ledger/base", "ledger/restore" $(, $file)*), $ending);)+
+        $(const $name: (&str, &str) = (source!("ledger/base", "ledger/find" $(, $file)*), $ending);)+
     };
 }
 
 ledger_forms! {
-    READS_LOCKS: => "restore_keys(1, #KEYS - 2) return script()";
-    READS_ALL: => "restore_keys(1, #KEYS) return script()";
-    SETS_TOKEN: "ledger/sweep", "ledger/record", "ledger/lock" => "return change_lock(script, ARGV[1])";
-    DELETES_TOKEN: "ledger/sweep", "ledger/record", "ledger/release" => "return release_lock(script)";
-    SWAPS_TOKEN: "ledger/sweep", "ledger/record", "ledger/lock" => "return change_lock(script, ARGV[2])";
-    SETS_COUNT: "ledger/sweep", "ledger/record", "ledger/lock", "ledger/fenced" => "return change_fenced(script)";
-    SETS_SHARE: "ledger/sweep", "ledger/record", "ledger/share" => "return change_share(script)";
+    READS: => "return script()";
+    SETS_TOKEN: "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/lock" => "return change_lock(script, ARGV[1])";
+    DELETES_TOKEN: "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/release" => "return release_lock(script)";
+    SWAPS_TOKEN: "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/lock" => "return change_lock(script, ARGV[2])";
+    SETS_COUNT: "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/lock", "ledger/fenced" => "return change_fenced(script)";
+    SETS_SHARE: "ledger/size", "ledger/sweep", "ledger/record", "ledger/share" => "return change_share(script)";
 }
 
 /// Defines a static for each script, from its Lua files and the way in which it uses the ledger.
@@ -63,12 +62,15 @@ scripts! {
     TAKE_EACH_FENCED: "each/begin", "take_fenced", "each/end";
     TAKE_EACH_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "each/begin", "shared/take", "shared/share", "each/end";
     RELEASE_EACH_SHARED: "format/base", "format/lock", "format/queue", "queue/rule", "each/begin", "shared/release", "each/end";
-    JOIN: "format/base", "format/lock", "format/queue", "queue/rule", "queue/join" => READS_LOCKS;
-    READ: "format/base", "format/lock", "format/queue", "read" => READS_ALL;
+    JOIN: "format/base", "format/lock", "format/queue", "queue/rule", "queue/join" => READS;
+    READ: "format/base", "format/lock", "format/queue", "read" => READS;
     SWAP: "swap" => SWAPS_TOKEN;
     SET_MARKER: "format/base", "set_marker" => SETS_TOKEN;
-    SET: "ledger/base", "ledger/restore", "ledger/sweep", "ledger/record", "ledger/set";
-    GET: "ledger/base", "ledger/get";
+    SET: "ledger/base", "ledger/find", "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/set";
+    CHECK: "ledger/base", "ledger/find", "ledger/get", "ledger/check";
+    READ_MARKER: "format/base", "format/lock", "ledger/base", "ledger/find", "ledger/size", "ledger/sweep", "ledger/record",
+        "ledger/restore", "ledger/lock", "ledger/get", "ledger/read_marker";
+    MEASURE_LEDGER: "ledger/base", "ledger/size", "ledger/measure";
     BEGIN_LEDGER: "ledger/begin";
     TIDY_LEDGER: "ledger/base", "ledger/sweep", "ledger/tidy";
     CHECK_PERMISSIONS: "allowed";
@@ -86,13 +88,18 @@ pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 7] = [
     &JOIN,
 ];
 
+/// The further scripts that are called by hash on a server with a ledger.
+pub(crate) static CALLED_BY_HASH_WITH_LEDGER: [&LazyLock<LuaScript>; 5] =
+    [&SET, &CHECK, &READ_MARKER, &EXTEND, &EXTEND_SHARED];
+
 /// The script that executes this command; `None` if the command needs no script.
 pub(crate) fn for_command(command: &Command) -> Option<&'static LuaScript> {
     match (without_ledger(command), command.action) {
         (script, _) if command.server.ledger.is_none() => script,
         (Some(script), _) => Some(script.with_ledger()),
         (None, Action::Take(_) | Action::Restore(_)) => Some(&SET),
-        (None, Action::Check | Action::ReadMarker) => Some(&GET),
+        (None, Action::Check) => Some(&CHECK),
+        (None, Action::ReadMarker) => Some(&READ_MARKER),
         (None, _) => None,
     }
 }

@@ -24,3 +24,8 @@ local function call_typed(...)
     return redis.call(...)
   end
 end
+
+-- Up to so many live copies of a missing key, as ledger/find.lua gives them. None without a ledger.
+local function evicted(key, most)
+  return KEYS.live_copies and KEYS.live_copies(key, most) or {}
+end

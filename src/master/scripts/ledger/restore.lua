@@ -1,40 +1,19 @@
--- A server that is out of memory allows a script to add data only after another write.
-local function allow_writes()
-  redis.call('ZREM', ledger, '')
-end
-
--- Puts the key back if it is missing, and has copies that have not expired. Returns its PTTL, and
--- its copies if it was missing.
-local function restore(key)
+-- Puts the exclusive lock or the marker KEYS[1] back if it is missing, and its copy has the caller's
+-- token ARGV[1]. Another holder's key stays missing, because a full server would only evict it again.
+-- Returns the key's PTTL; its copies if it was missing; and whether another holder has it.
+local function restore()
+  local key = KEYS[1]
   local left = redis.call('PTTL', key)
   if left ~= -2 then
     return left
   end
-  local stem = stem_of(key)
-  local copies = find(stem)
-  local now = copies[1] and micros()
-  for _, copy in ipairs(copies) do
-    local kind, value, ends = parse(copy, stem)
-    local life = ends - math.floor(now / 1000)
-    local generation, count = string.match(kind == 'c' and value or '', '^(.*) (%d+)$')
-    if life >= 0 and (not count or tonumber(count) > now) then
-      allow_writes()
-      if kind == 'x' then
-        redis.call('SET', key, value)
-      elseif kind == 's' then
-        redis.call('ZADD', key, string.format('%.0f', ends), value)
-      else
-        redis.call('HINCRBY', key, generation, count)
-      end
-      left = math.max(left, life, 1)
-      redis.call('PEXPIRE', key, string.format('%.0f', left))
-    end
+  local live, copies = live_copies(key, 1)
+  local copy = live[1]
+  if copy and copy.kind == 'x' and copy.value == ARGV[1] then
+    left = math.max(copy.life, 1)
+    allow_writes()
+    redis.call('SET', key, copy.value, 'PX', string.format('%.0f', left))
+    return left, copies
   end
-  return left, copies
-end
-
-local function restore_keys(first, last)
-  for index = first, last do
-    restore(KEYS[index])
-  end
+  return left, copies, copy ~= nil
 end

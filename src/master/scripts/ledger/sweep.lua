@@ -8,13 +8,15 @@ local function reminder_of(copy)
 end
 
 -- Removes up to so many expired copies: those of markers, and of locks that nobody has released.
+-- Returns their number.
 local function sweep(now, most)
-  local bound = '(t' .. as_expiry(math.floor(now / 1000))
-  local expired = redis.call('ZRANGE', ledger, '[t', bound, 'BYLEX', 'LIMIT', '0', most)
-  for index = 1, #expired do
+  local expired = range('[t', '(t' .. as_expiry(math.floor(now / 1000)), 'LIMIT', '0', most)
+  local count = #expired
+  for index = 1, count do
     table.insert(expired, string.sub(expired[index], 18))
   end
-  if expired[1] then
+  if count > 0 then
     redis.call('ZREM', ledger, unpack(expired))
   end
+  return count
 end

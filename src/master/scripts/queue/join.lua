@@ -21,13 +21,18 @@ local function read_lock()
   left = redis.call('PTTL', key)
   -- false: there is no key. nil: it is no string.
   token = left >= 0 and call_typed('GET', key)
+  local copy = left == -2 and evicted(key, 1)[1]
+  if copy then
+    left, token = copy.life, copy.kind == 'x' and copy.value or nil
+  end
   room.keys[0], room.free[1] = key, left == -2 and 0 or nil
   room.readers = token == nil and 1 or 0
-  return left ~= -1 and (token ~= nil or read_lock_end(key)) and #(token or '') <= LONGEST_VALUE
+  return left ~= -1 and (token ~= nil or copy or read_lock_end(key)) and #(token or '') <= LONGEST_VALUE
 end
 
--- The tokens of a semaphore's permits, and the numbers of those that are held.
-local tokens, held = {}, {}
+-- The tokens of a semaphore's permits, the numbers of those that are held, and by number the copies
+-- of those that were evicted.
+local tokens, held, copies = {}, {}, {}
 
 local function read_permits()
   tokens = redis.pcall('MGET', unpack(KEYS, 1, count))
@@ -42,6 +47,8 @@ local function read_permits()
   for step = 1, count do
     local number = (math.floor(arrival / 2) + step) % count
     room.keys[number] = KEYS[number + 1]
+    copies[number] = not tokens[number + 1] and evicted(KEYS[number + 1], 1)[1]
+    tokens[number + 1] = copies[number] and copies[number].value or tokens[number + 1]
     table.insert(tokens[number + 1] and held or room.free, number)
   end
   -- MGET returns nil both for a free permit and for a key of another type, so check a sample.
@@ -88,7 +95,7 @@ local function advise_on_permits(queued)
   for index, number in ipairs(held) do
     local value = tostring(tokens[number + 1])
     if is_min_hold(value) or index <= 4 then
-      local life = redis.call('PTTL', room.keys[number])
+      local life = copies[number] and copies[number].life or redis.call('PTTL', room.keys[number])
       sleep = life >= 0 and math.min(life + 1, sleep) or sleep
     end
     -- The library's tokens end in a UUID of version 8.

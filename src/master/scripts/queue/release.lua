@@ -6,6 +6,10 @@
 local key, process = KEYS[1], ARGV[2]
 -- false: there is no key. nil: it is no string, so it may be a read lock.
 local token = call_typed('GET', key)
+local copy = token == false and evicted(key, 1)[1]
+if copy then
+  token = copy.kind == 'x' and copy.value or nil
+end
 local is_own, has_no_lock = token == ARGV[1], not string.find(ARGV[1], '[^0]')
 
 local function pass_on(queue, calls, number, readers)
@@ -14,12 +18,12 @@ local function pass_on(queue, calls, number, readers)
   elseif not has_no_lock then
     return false
   elseif token == nil then
-    return readers and read_lock_end(key) and call_next(queue, calls, key, 0, 1, false, process)
+    return readers and (copy or read_lock_end(key)) and call_next(queue, calls, key, 0, 1, false, process)
   end
   -- Only the first process watches a key that no release will announce. It may be new to that role.
   local first = (is_min_hold(token) or not is_token(token)) and head(queue)
   if first then
-    local left = readers and is_min_hold(token) and redis.call('PTTL', key)
+    local left = readers and is_min_hold(token) and (copy and copy.life or redis.call('PTTL', key))
     tell(first, left and 'hold' .. left + 1 .. ':' or 'join:', key)
   end
   return false
