@@ -50,7 +50,11 @@ impl Imitation {
         replaced: &[("redis_build_id", "role:active-replica")],
         ..Self::without(&["role"])
     };
-    pub const REDIS_6_0: Self = Self::without(&["server_time_usec"]);
+    pub const REDIS_6_0: Self = Self {
+        replaced: &[("redis_version", "redis_version:6.0.9")],
+        rewrite: without_new_ranges,
+        ..Self::without(&["server_time_usec"])
+    };
     pub const REDIS_6_2_6: Self = Self {
         replaced: &[("redis_version", "redis_version:6.2.6")],
         ..Self::REDIS
@@ -62,6 +66,12 @@ impl Imitation {
     /// A sharded database of Redis Software, where `DEL` and `MGET` may cross slots, but no script.
     pub const SHARDED: Self = Self {
         rewrite: in_one_slot,
+        ..Self::REDIS
+    };
+
+    /// Such a database that compares slots, and takes the text in a key's last braces for its hash tag.
+    pub const STANDARD_HASHING: Self = Self {
+        rewrite: in_one_slot_by_last_braces,
         ..Self::REDIS
     };
 
@@ -135,22 +145,58 @@ fn refusal(error: &str) -> redis::Cmd {
 
 /// Refuses a script whose keys have different hash tags.
 fn in_one_slot(words: &[&[u8]]) -> Option<redis::Cmd> {
+    refuse_unless_alike(words, |key| {
+        let tag = key
+            .split_once('{')
+            .and_then(|(_, rest)| rest.split_once('}'));
+        tag.map_or(key, |(tag, _)| tag).to_owned()
+    })
+}
+
+fn in_one_slot_by_last_braces(words: &[&[u8]]) -> Option<redis::Cmd> {
+    refuse_unless_alike(words, |key| {
+        let tag = key
+            .rsplit_once('}')
+            .and_then(|(rest, _)| rest.rsplit_once('{'));
+        let bytes = tag.map_or(key, |(_, tag)| tag).bytes();
+        let crc16 = bytes.fold(0, |sum: u16, byte| {
+            let step = |sum: u16, _| (sum << 1) ^ ((sum >> 15) * 0x1021);
+            (0..8).fold(sum ^ (u16::from(byte) << 8), step)
+        });
+        crc16 % 16_384
+    })
+}
+
+/// Refuses a script unless `slot` is the same for all its keys.
+fn refuse_unless_alike<T: PartialEq>(words: &[&[u8]], slot: fn(&str) -> T) -> Option<redis::Cmd> {
     let [b"EVAL" | b"EVALSHA", _, count, rest @ ..] = words else {
         return None;
     };
     let keys = &rest[..String::from_utf8_lossy(count).parse().unwrap()];
-    let tag = |key: &[u8]| {
-        let key = String::from_utf8_lossy(key);
-        let tag = key
-            .split_once('{')
-            .and_then(|(_, rest)| rest.split_once('}'));
-        tag.map_or(&*key, |(tag, _)| tag).to_owned()
-    };
+    let tag = |key: &[u8]| slot(&String::from_utf8_lossy(key));
     let other = keys.iter().find(|key| tag(key) != tag(keys[0]))?;
     let other = String::from_utf8_lossy(other);
     Some(refusal(&format!(
         "CROSSSLOT Keys in request don't hash to the same slot (violating-key='{other}')"
     )))
+}
+
+/// Refuses the options that `ZRANGE` got in Redis 6.2. Scripts must come in full for that.
+fn without_new_ranges(words: &[&[u8]]) -> Option<redis::Cmd> {
+    const PRELUDE: &[u8] = b"local real = redis
+        local function old(call) return function(...)
+          local name, _, _, _, option = ...
+          if name == 'ZRANGE' and option and option ~= 'WITHSCORES' then error('ERR syntax error') end
+          return call(...)
+        end end
+        local redis = {call = old(real.call), pcall = old(real.pcall), error_reply = real.error_reply}
+        ";
+    match words {
+        [b"ZRANGE", _, _, _, option, ..] if *option != b"WITHSCORES" => {
+            Some(refusal("ERR syntax error"))
+        }
+        _ => with_prelude(PRELUDE, words),
+    }
 }
 
 /// Gives scripts the scores of sorted sets as numbers. Scripts must come in full for that.
@@ -165,11 +211,15 @@ fn with_numeric_scores(words: &[&[u8]]) -> Option<redis::Cmd> {
         end end
         local redis = {call = numeric(real.call), pcall = numeric(real.pcall), error_reply = real.error_reply}
         ";
+    with_prelude(PRELUDE, words)
+}
+
+fn with_prelude(prelude: &[u8], words: &[&[u8]]) -> Option<redis::Cmd> {
     match words {
         [b"SCRIPT", ..] => Some(refusal("ERR scripts must come in full")),
         [b"EVAL", script, rest @ ..] => Some(
             redis::cmd("EVAL")
-                .arg([PRELUDE, script].concat())
+                .arg([prelude, script].concat())
                 .arg(rest)
                 .take(),
         ),

@@ -4,15 +4,16 @@ use redquorum::{Incident, MarkerIncident, Risk, Survives};
 
 use super::flush::assert_counts_as_restart;
 use super::*;
-use crate::quarantine::{long_quarantine, short_quarantine};
+use crate::quarantine::{grow_up, long_quarantine, short_quarantine};
 use crate::support;
 use crate::support::client::{cold, until_unhealthy};
 use crate::support::fleet::Fleet;
 use crate::support::server::DURABLE;
 use crate::support::shards::{DEFAULTS, Shards};
+use crate::support::wait::finished;
 
 /// Evicts the ledger with the other keys.
-async fn replace_cache(server: &Server) {
+pub async fn replace_cache(server: &Server) {
     let birth = async || {
         server
             .ask::<Vec<String>>(&format!("ZRANGE {LEDGER} 0 0"))
@@ -43,7 +44,10 @@ async fn s25_jobs_are_refused_unless_the_risk_is_accepted() {
     let fleet = Fleet::start_with(1, &cache("allkeys-lru")).await;
     let redlock = connect(patient(fleet.builder())).await;
     let accepting = connect(patient(fleet.builder()).accept_risk(Risk::Eviction)).await;
-    for kind in Kind::ALL.into_iter().filter(|kind| kind.is_once()) {
+    for kind in Kind::ALL
+        .into_iter()
+        .filter(|kind| kind.is_once() || *kind == Kind::MinHold)
+    {
         let name = format!("{kind:?}");
         let Err(error) = kind.call(&redlock, &name).acquire(Wait::Forever).await else {
             panic!("{kind:?} has run");
@@ -101,5 +105,60 @@ async fn s13_a_server_that_saves_every_write_has_a_quarantine_nevertheless() {
         let redlock = cold(long_quarantine([server.url()]));
         let granted = redlock.lock("a").try_once().await;
         assert_eq!(granted.is_ok(), votes, "{policy}: {granted:?}");
+    }
+}
+
+/// A cache that has turned over while no client ran.
+async fn turned_over(policy: &str) -> Server {
+    let server = Server::start_with(&cache(policy)).await;
+    grow_up(&server).await;
+    server.run("SET cached 1 EX 3600").await;
+    squeeze(&server).await;
+    server
+}
+
+#[tokio::test]
+async fn a_job_or_a_minimum_hold_is_refused_before_it_waits_for_a_quarantine_or_a_holder() {
+    let server = turned_over("allkeys-lru").await;
+    let holder = connect(patient(server.builder())).await;
+    let _held = holder.lock("a").await.unwrap();
+    for builder in [long_quarantine([server.url()]), patient(server.builder())] {
+        for kind in [Kind::Once, Kind::OnceUntilSuccess, Kind::MinHold] {
+            let redlock = cold(builder.clone());
+            let refused = finished(kind.call(&redlock, "a").acquire(Wait::Forever)).await;
+            let Err(error) = refused else {
+                panic!("{kind:?} is granted");
+            };
+            assert_contains!(error, "end a minimum hold early");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_quarantine_after_an_evicted_ledger_names_the_policy_unless_it_is_accepted() {
+    let server = turned_over("allkeys-lru").await;
+    let builder = || patient(short_quarantine([server.url()]));
+    let accepting = cold(builder().accept_risk(Risk::Eviction));
+    drop(accepting.lock("a").try_once().await.unwrap());
+
+    // The birth still tells other clients of the loss.
+    let birth: Vec<String> = server.ask(&format!("ZRANGE {LEDGER} 0 0")).await;
+    assert_contains!(birth[0], "emptied:");
+    let error = cold(long_quarantine([server.url()]))
+        .lock("b")
+        .try_once()
+        .await
+        .unwrap_err();
+    assert_contains!(error, "allkeys-lru may have evicted the ledger", "recurs");
+}
+
+#[tokio::test]
+async fn the_warning_says_under_which_policies_a_running_client_cannot_keep_the_ledger() {
+    for (policy, recurs) in [("allkeys-lru", false), ("allkeys-random", true)] {
+        let server = Server::start_with(&cache(policy)).await;
+        let states = connect(patient(server.builder())).await.masters().await;
+        let warning = &states.warnings()[0];
+        assert_contains!(warning, policy);
+        assert_eq!(warning.contains("even while clients run"), recurs);
     }
 }

@@ -3,7 +3,8 @@
 use redquorum::Redlock;
 
 use super::*;
-use crate::quarantine::{SHORT, grow_up, is_quarantined, long_quarantine};
+use crate::quarantine::{SHORT, grow_up, is_quarantined, long_quarantine, short_quarantine};
+use crate::support;
 use crate::support::client::{cold, state, until_unhealthy};
 use crate::support::fleet::Fleet;
 
@@ -102,4 +103,58 @@ async fn a_flush_of_another_database_changes_nothing() {
         state(&cold(builder()), 0).await.fault.as_ref()
     ));
     drop(guard);
+}
+
+/// No server reports `SWAPDB`, and none reports a flush over RESP2.
+#[tokio::test]
+async fn s13_a_loss_that_the_server_does_not_report_is_noticed() {
+    let check = async |(arguments, command): (&[&str], &str)| {
+        let server = Server::start_with(arguments).await;
+        let redlock = connect(patient(short_quarantine([server.url()]))).await;
+        let birth = async || -> Vec<String> { server.ask(&format!("ZRANGE {LEDGER} 0 0")).await };
+        assert_contains!(birth().await[0], "begun:");
+        server.run(command).await;
+        eventually("the client has noticed", async || {
+            birth()
+                .await
+                .iter()
+                .any(|birth| birth.starts_with("emptied:"))
+        })
+        .await;
+        drop(redlock);
+    };
+    let cases = [
+        (&[][..], "SWAPDB 0 1"),
+        (&["--rename-command", "HELLO", ""], "FLUSHDB"),
+    ];
+    futures::future::join_all(cases.map(check)).await;
+}
+
+#[tokio::test]
+async fn s13_a_key_that_has_outlived_a_flush_spares_the_first_client_its_quarantine() {
+    let check = async |(command, is_proved): (&str, bool)| {
+        let server = Server::start().await;
+        server.run("SET old text").await;
+        eventually("the key is old", async || {
+            server.ask::<u64>("OBJECT IDLETIME old").await > SHORT.as_secs() + 2
+        })
+        .await;
+        let mut other_database = support::inspect::connection(&format!("{}/1", server.url())).await;
+        let command = redis::Cmd::new()
+            .arg(Vec::from_iter(command.split(' ')))
+            .take();
+        command.exec_async(&mut other_database).await.unwrap();
+
+        let before: u64 = server.ask::<(u64, u64)>("TIME").await.0;
+        let redlock = cold(long_quarantine([server.url()]));
+        let error = redlock.lock("a").try_once().await.unwrap_err();
+        let birth: Vec<String> = server.ask(&format!("ZRANGE {LEDGER} 0 0")).await;
+        let since: u64 = birth[0].strip_prefix("emptied:").unwrap().parse().unwrap();
+        assert_eq!(since / 1_000_000 < before, is_proved, "{command:?}");
+        if !is_proved {
+            assert_contains!(error, "one of its databases has been flushed or swapped");
+        }
+    };
+    let cases = [("FLUSHDB", true), ("SWAPDB 1 2", false)];
+    futures::future::join_all(cases.map(check)).await;
 }

@@ -10,10 +10,6 @@ use crate::support::client::{cold, until_unhealthy, until_warned};
 use crate::support::imitation::Imitation;
 use crate::support::time::SECOND;
 
-async fn members(server: &Server) -> usize {
-    server.ask(&format!("ZCARD {LEDGER}")).await
-}
-
 #[tokio::test]
 async fn a_released_lock_leaves_nothing_and_an_abandoned_one_is_swept() {
     let server = Server::start_with(&cache("volatile-lru")).await;
@@ -185,4 +181,25 @@ async fn s25_copies_count_after_eviction_is_turned_off_until_they_are_unlocked()
     drop(redlock);
     assert!(runs(&client().await).await);
     assert_eq!(members(&server).await, 1);
+}
+
+#[tokio::test]
+async fn the_refusal_by_a_deleted_lock_names_unlock() {
+    let server = Server::start_with(&cache("volatile-lru")).await;
+    let holder = connect(patient(server.builder())).await;
+    let _ticket = holder.lock("a").await.unwrap().detach(LONG_TTL).await;
+    for is_deleted in [false, true] {
+        for kind in [Kind::Plain, Kind::Fenced, Kind::Shared] {
+            let rival = connect(patient(server.builder())).await;
+            let Err(error) = kind.call(&rival, "a").acquire(Wait::No).await else {
+                panic!("{kind:?} is granted");
+            };
+            assert_eq!(
+                error.to_string().contains("`unlock`"),
+                is_deleted,
+                "{error}"
+            );
+        }
+        server.run("DEL a").await;
+    }
 }

@@ -1,9 +1,16 @@
 //! Servers that evict keys, or are flushed. The exact times are in the simulation's `eviction.rs`.
 
 mod all_keys;
+mod bound;
+mod cost;
+mod expiry;
 mod flush;
 mod ledger;
+mod other_servers;
 mod volatile;
+
+use std::ops::Range;
+use std::time::Duration;
 
 use redquorum::{Builder, Wait};
 
@@ -29,6 +36,31 @@ async fn squeeze(server: &Server) {
     })
     .await;
     server.run("CONFIG SET maxmemory 100mb").await;
+}
+
+async fn members(server: &Server) -> usize {
+    server.ask(&format!("ZCARD {LEDGER}")).await
+}
+
+/// Stores the copies of the markers with these numbers, as clients would.
+async fn store_copies(server: &Server, numbers: Range<usize>, life: Duration) {
+    const SCRIPT: &str = "
+        local expiry = string.format('%016.0f', redis.call('TIME')[1] * 1000 + ARGV[3])
+        for n = ARGV[1], ARGV[2] - 1 do
+            local key = string.format('{order:%07d}:once:charge:run', n)
+            local copy = 'k' .. #key .. ':' .. key .. 'x0123456789ab0f8fad5bd9cb469fa16570867728950e-kept' .. expiry
+            redis.call('ZADD', KEYS[1], 0, copy, 0, 't' .. expiry .. copy)
+        end";
+    let mut store = redis::cmd("EVAL");
+    store.arg((
+        SCRIPT,
+        1,
+        LEDGER,
+        numbers.start,
+        numbers.end,
+        life.as_millis() as u64,
+    ));
+    let () = crate::support::inspect::ask(&server.url(), &store).await;
 }
 
 async fn squeeze_all(servers: &[Server]) {

@@ -25,7 +25,6 @@ async fn run_warns_once_of_a_master_that_can_evict() {
         ("a", 1),
         ("b --shared", 1),
         ("c --verbose", 1),
-        ("e --min-hold 1h --quiet", 1),
         ("f --quiet", 0),
         ("g --json", 0),
     ] {
@@ -41,8 +40,6 @@ async fn run_warns_once_of_a_master_that_can_evict() {
         assert!(lines.iter().all(|line| line.contains(&master)), "{ran:?}");
         assert_eq!(ran.out, "");
     }
-    let skipped = host.run("redquorum run e --min-hold 1h -w 0s -q -- true");
-    assert_eq!(skipped.await.gave(75, "").err, "");
 
     // The warning does not wait for the end of the job.
     let _run = host.start("redquorum run h -- sh idle 2>err");
@@ -50,14 +47,16 @@ async fn run_warns_once_of_a_master_that_can_evict() {
 }
 
 #[tokio::test]
-async fn a_job_that_runs_once_is_refused_where_its_marker_can_be_evicted() {
+async fn a_job_or_a_minimum_hold_is_refused_where_its_key_can_be_evicted() {
     let (host, _fleet) = cache("allkeys-lru", "100mb").await;
-    let run = "redquorum run a --once-per 1d -q";
-    let refused = host.run(&format!("{run} -- echo ran")).await;
-    let refused = refused.gave(69, "volatile-lru").gave(69, "eviction");
-    assert_eq!(refused.out, "");
-    let accepted = format!("{run} --accept-risk eviction -- true");
-    host.run(&accepted).await.gave(0, "").assert_no_warning();
+    for flag in ["--once-per 1d", "--min-hold 1h"] {
+        let run = format!("redquorum run a {flag} -q");
+        let refused = host.run(&format!("{run} -- echo ran")).await;
+        let refused = refused.gave(69, "volatile-lru").gave(69, "eviction");
+        assert_eq!(refused.out, "");
+        let accepted = format!("{run} --accept-risk eviction -- true");
+        host.run(&accepted).await.gave(0, "").assert_no_warning();
+    }
 }
 
 #[tokio::test]

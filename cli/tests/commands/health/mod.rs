@@ -4,6 +4,7 @@ mod accept_risk;
 mod clients;
 mod cluster_node;
 mod eviction_warning;
+mod ledger;
 mod strict;
 
 use crate::shell::Host;
