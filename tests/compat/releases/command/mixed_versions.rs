@@ -35,7 +35,10 @@ async fn interop_the_released_command_honours_and_removes_a_marker_with_a_result
         let old = async |command: &str| host.run(&format!("{released} {command}")).await;
         old(&job).await.gave(75, "already run");
         let who = old("who job").await.gave(0, "marker of a run");
-        who.gave(0, &format!("{result}]web-1 has"));
+        who.gave(0, "web-1");
+        let marker = &old("who job --json").await.json()["markers"][0];
+        assert_eq!(marker["run_state"], result);
+        assert_eq!(marker["holders"][0]["owner"], "web-1");
         old("unlock job --once x -y").await.gave(0, "removed 1");
     }
 }
@@ -45,9 +48,13 @@ async fn interop_the_released_command_honours_and_removes_a_marker_with_a_result
 async fn interop_the_markers_of_the_released_command_have_a_state() {
     let released = released_command();
     let (host, _fleet) = Host::with_masters(3).await;
-    for (job, flag, state) in [("a", "", "started"), ("b", "--until-success", "succeeded")] {
-        let run = format!("{released} run {job} --once-per 1d --owner web-1 {flag} -- true");
-        host.run(&run).await.gave(0, "");
+    for (job, rest, status, state) in [
+        ("a", "-- true", 0, "succeeded"),
+        ("b", "-- false", 1, "failed"),
+        ("c", "--until-success -- true", 0, "succeeded"),
+    ] {
+        let run = format!("{released} run {job} --once-per 1d --owner web-1 {rest}");
+        host.run(&run).await.gave(status, "");
         let who = host.run(&format!("redquorum who {job} --json")).await;
         let marker = &who.json()["markers"][0];
         assert_eq!(marker["run_state"], state);

@@ -35,10 +35,10 @@ async fn a_current_waiter_joins_a_released_queue() {
     }
     let mut count = redis::cmd("ZCARD");
     count.arg(redquorum::core::helper_key(RESOURCE.as_bytes(), "queue"));
-    eventually("both versions queue on the same master", async || {
+    eventually("both versions queue on every master", async || {
         let urls = fleet.urls();
         let counts = urls.iter().map(|url| inspect::ask::<usize>(url, &count));
-        join_all(counts).await.contains(&2)
+        join_all(counts).await == [2; 3]
     })
     .await;
     assert_eq!(redlock.find(RESOURCE).await.unwrap()[0].waiters, 2);
@@ -51,11 +51,9 @@ async fn a_current_waiter_joins_a_released_queue() {
     .await;
 }
 
-/// There is one master, because a released waiter whose join takes over 50 ms also queues on the next
-/// master, where it is first. P3 promises no order then.
 #[tokio::test]
 async fn p3_fair_requests_and_a_released_waiter_are_served_in_order() {
-    let fleet = Fleet::start(1).await;
+    let fleet = Fleet::start(3).await;
     let holder = current(&fleet).await;
     let guard = holder.lock(RESOURCE).auto_extend().await.unwrap();
     let redlock = current(&fleet).await;

@@ -9,15 +9,7 @@ async fn either_version_lists_and_unlocks_the_holders_of_the_other_whose_labels_
             let (_fleet, [mut holder, mut operator]) = start_both(versions).await;
             holder.does(order).await;
             let owners: Vec<String> = operator.answers("owners").await;
-            let [owner] = &owners[..] else {
-                panic!("{order}: {owners:?}");
-            };
-            // The release takes a token's origin for the start of its label.
-            let label = match versions[1] {
-                RELEASED => owner.split_once(']').unwrap().1,
-                _ => owner,
-            };
-            assert_eq!(label, format!("[::1]:client-{}", versions[0]), "{order}");
+            assert_eq!(owners, [format!("[::1]:client-{}", versions[0])], "{order}");
             assert_eq!(operator.answers::<usize>("unlock").await, 1, "{order}");
             let owners: Vec<String> = operator.answers("owners").await;
             assert!(owners.is_empty(), "{order}: {owners:?}");
