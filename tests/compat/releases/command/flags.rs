@@ -69,6 +69,27 @@ const MASTER_UP: &str = r#"
 78  rq status --strict
 0   rq run a --single-child -- true
 0   unset REDQUORUM_CONFIG; rq run a -m "$URL?restart_quarantine=false" -- true
+65  rq run ./a -- true
+65  rq run ../a -- true
+0   rq run ./a --accept-risk relative-name -- true
+0   REDQUORUM_ACCEPT_RISK=relative-name rq run ./a -- true
+0   printf '\naccept-risk = ["odd-prefix", "relative-name"]' >>all.toml; rq run ./a -- true
+65  printf '\naccept-risk = ["nonsense"]' >>all.toml; rq status
+65  rq run a --key-prefix '"q:"' -- true
+65  rq list --key-prefix '"q:"'
+0   rq run a --key-prefix '"q:"' --accept-risk odd-prefix -- true
+65  rq run monthly --once-per 30d -- true
+0   rq run monthly --once-per 30d --accept-risk calendar -- true
+65  REDQUORUM_OWNER=$(printf '\377') rq status
+65  rq status --owner "$(printf '\377')"
+0   rq run "$(printf 'b\t')" --min-hold 1m -- true && rq list 'b\x09' | grep -F 'b\x09'
+0   rq who 'b\x09' | grep file && rq top 'b\x09' -n 1 | grep -F 'b\x09'
+0   rq unlock 'b\x09' -y && rq run "$(printf 'b\t')" -n -- true
+0   iconv -f UTF-8 -t UTF-16 all.toml >wide.toml && rq -c wide.toml status
+0   rq run a -- sh -c '(sleep 0.2; touch late) &' && test -e late
+0   mkfifo go; rq run a -o -- sh -c 'cat go >/dev/null 2>&1 &' && rq run a -n -- true && echo >go
+143 rq run job --once c --until-success -- sh -c 'trap "exit 0" TERM; kill $PPID; sleep 60 & wait'
+0   rq run job --once c --until-success -- true
 7   rq run a -- sh -c 'exit 7'
 143 rq run a -- sh -c 'kill $$'
 2   rq run a
@@ -78,6 +99,13 @@ const MASTER_UP: &str = r#"
 71  ulimit -n 16; rq run a -- true
 126 rq run a -- ./all.toml
 127 rq run a -- ./missing
+"#;
+
+/// The master can evict any key.
+const ALL_KEYS: &str = r#"
+0   rq run a -- true
+69  rq run evictable --once a -- true
+0   rq run evictable --once a --accept-risk eviction -- true
 "#;
 
 const MASTER_DOWN: &str = r#"
@@ -108,6 +136,9 @@ async fn released_command_lines_keep_their_exit_status() {
     check(&fleet, MASTER_UP).await;
     #[cfg(target_os = "linux")]
     check(&fleet, "1 rq status >/dev/full").await;
+    fleet.run("CONFIG SET maxmemory 100mb").await;
+    fleet.run("CONFIG SET maxmemory-policy allkeys-lru").await;
+    check(&fleet, ALL_KEYS).await;
     fleet[0].kill();
     check(&fleet, MASTER_DOWN).await;
 }

@@ -3,10 +3,20 @@
 use serde_json::Value;
 
 use super::shell;
+use crate::shell::quoted;
+use crate::support::client::connect;
 use crate::support::fleet::Fleet;
 
 async fn json(fleet: &Fleet, line: &str) -> Value {
     serde_json::from_str(&shell(fleet, line).await.out).unwrap()
+}
+
+/// The fields are present, and null.
+#[track_caller]
+fn assert_null(object: &Value, fields: &[&str]) {
+    for field in fields {
+        assert_eq!(object.get(field), Some(&Value::Null), "{field}: {object}");
+    }
 }
 
 #[tokio::test]
@@ -186,4 +196,86 @@ async fn released_json_fields_of_jobs_keep_their_types() {
     let unscanned = json(&fleet, "rq who job --json").await;
     assert_eq!(unscanned.get("markers"), Some(&Value::Null));
     assert!(unscanned["markers_fault"].is_string(), "{unscanned}");
+    assert_eq!(unscanned.get("missing_masters"), Some(&Value::Null));
+}
+
+#[tokio::test]
+async fn released_json_fields_of_runs_keep_their_types() {
+    let fleet = Fleet::start(1).await;
+    for (line, state) in [
+        ("rq run a --once x -- true; rq who a --json", "succeeded"),
+        ("rq run b --once x -- false; rq who b --json", "failed"),
+        ("rq run c --once x -- rq who c --json", "started"),
+    ] {
+        let marker = &json(&fleet, line).await["markers"][0];
+        assert_eq!(marker["run_state"], state, "{line}");
+        assert_null(marker, &["period_start", "period_seconds"]);
+    }
+    let periodic = json(&fleet, "rq run d --once-per 1d -- true; rq list d --json").await;
+    let marker = &periodic["locks"][0];
+    assert_eq!(marker["period_seconds"], 86_400.0);
+    let start = marker["period_start"].as_str().unwrap();
+    assert!(start.ends_with("T00:00:00Z"), "{marker}");
+
+    let plain = json(&fleet, "rq run e -- rq list e --json").await;
+    let fields = ["run_state", "period_start", "period_seconds"];
+    assert_null(&plain["locks"][0], &fields);
+}
+
+#[tokio::test]
+async fn released_json_fields_of_origins_keep_their_types() {
+    let fleet = Fleet::start(1).await;
+    for (line, path, has_since) in [
+        ("rq run a -- rq who a --json", "", true),
+        ("rq run a -- rq list --json", "/locks/0", true),
+        ("rq run a -- rq top -n 1 --json", "/locks/0", false),
+        (
+            "rq run a --min-hold 1m -- true; rq unlock a -y --json",
+            "",
+            true,
+        ),
+    ] {
+        let output = json(&fleet, line).await;
+        let holder = &output.pointer(path).unwrap()["holders"][0];
+        assert!(holder["host"].is_string(), "{line}: {holder}");
+        assert!(holder["pid"].is_u64(), "{line}: {holder}");
+        if has_since {
+            humantime::parse_rfc3339(holder["since"].as_str().unwrap()).unwrap();
+        }
+    }
+    let redlock = connect(fleet.builder().key_prefix("p:")).await;
+    let _unlabelled = redlock.lock("b").await.unwrap();
+    let held = json(&fleet, "rq who b --json").await;
+    assert_null(&held["holders"][0], &["host", "pid", "since"]);
+}
+
+#[tokio::test]
+async fn released_json_fields_of_names_and_missing_masters_keep_their_types() {
+    let fleet = Fleet::start(1).await;
+    shell(&fleet, r#"rq run "$(printf 'a\t')" --min-hold 5m -- true"#).await;
+    for (line, path) in [
+        (r"rq who 'a\x09' --json", ""),
+        ("rq list --json", "/locks/0"),
+        ("rq top -n 1 --json", "/locks/0"),
+        (r"rq unlock 'a\x09' -y --json", ""),
+    ] {
+        let output = json(&fleet, line).await;
+        let lock = output.pointer(path).unwrap();
+        assert_eq!(lock["lock"], "a\t", "{line}");
+        assert_eq!(lock["lock_escaped"], r"a\x09", "{line}");
+        assert_eq!(
+            output["missing_masters"],
+            Value::Array(Vec::new()),
+            "{line}"
+        );
+    }
+
+    let mut fleet = Fleet::start(3).await;
+    fleet[2].kill();
+    let masters = quoted(fleet.urls().join(","));
+    let line = format!("unset REDQUORUM_CONFIG; rq list --json --no-quarantine -m {masters}");
+    let missing = &json(&fleet, &line).await["missing_masters"][0];
+    let address = missing["address"].as_str().unwrap();
+    assert!(address.contains(&fleet[2].addr().to_string()), "{missing}");
+    assert!(missing["fault"].is_string(), "{missing}");
 }
