@@ -63,7 +63,8 @@ impl Client {
 
     async fn answers<T: DeserializeOwned>(&mut self, order: &str) -> T {
         self.0.tell(&order).await;
-        self.0.answer().await
+        // A key that was left behind must not pass unnoticed by expiring.
+        finished(self.0.answer()).await
     }
 }
 

@@ -9,7 +9,7 @@ mod recipes;
 
 use std::time::Duration;
 
-use redquorum::{FencedGuard, Guard, LockError, Redlock};
+use redquorum::{FencedGuard, Guard, LockError, Redlock, Risk};
 
 /// No lease or wait ends by itself during a test.
 const LONG: Duration = Duration::from_secs(120);
@@ -30,7 +30,8 @@ async fn main() {
         None => builder,
     };
     let builder = builder.owner(concat!("[::1]:", env!("CARGO_PKG_NAME")));
-    let redlock = builder.build().unwrap();
+    // The recorded samples have a period of 366 days.
+    let redlock = builder.accept_risk(Risk::Calendar).build().unwrap();
     let mut plain: Option<Guard> = None;
     let mut fenced: Option<FencedGuard> = None;
     let mut permit = None;
@@ -53,9 +54,10 @@ async fn main() {
             "release permit" => _ = permit.take().unwrap().release().await.unwrap(),
             "keep" => _ = request.min_hold(LONG).await.unwrap().release().await.unwrap(),
             "fence" => fenced = Some(request.fenced().await.unwrap()),
-            "extend" => {
+            "extend" | "extend for long" => {
+                let ttl = if order == "extend" { LONG } else { 100 * LONG };
                 let guard = plain.as_ref().or(fenced.as_deref()).unwrap();
-                guard.extend(LONG).await.unwrap();
+                guard.extend(ttl).await.unwrap();
             }
             "release" => match plain.take() {
                 Some(guard) => _ = guard.release().await.unwrap(),

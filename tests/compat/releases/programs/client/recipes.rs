@@ -1,8 +1,8 @@
-//! The client's orders for jobs, several permits and labels.
+//! The client's orders for jobs, several permits, labels, and probes of whether a lock is free.
 
 use std::time::Duration;
 
-use redquorum::{HoldError, Once, Outcome, Permits, Redlock};
+use redquorum::{HoldError, HolderInfo, LockError, Once, Outcome, Permits, Redlock, Request, Wait};
 use serde_json::{Value, json};
 
 const YEAR: Duration = Duration::from_secs(366 * 24 * 60 * 60);
@@ -58,12 +58,39 @@ impl<'a> Recipes<'a> {
                 let holders = locks.into_iter().flat_map(|lock| lock.holders);
                 holders.map(|holder| json!(holder.owner)).collect()
             }
+            ["markers"] => {
+                let markers = self.redlock.markers(self.resource).await.unwrap();
+                let holders = markers.into_iter().flat_map(|marker| marker.holders);
+                let describe = |run: HolderInfo| json!([run.owner, run.run_result.map(|result| result.to_string())]);
+                holders.map(describe).collect()
+            }
+            ["probe", kind] => probe(request.wait(Wait::No), kind).await,
             ["unlock"] => {
                 let locks = self.redlock.list("").await.unwrap();
                 json!(self.redlock.unlock(&locks[0]).await.unwrap())
             }
             _ => return None,
         })
+    }
+}
+
+/// Answers whether the request is granted, and releases what it gets.
+async fn probe(request: Request, kind: &str) -> Value {
+    let granted = async {
+        match kind {
+            "lock" => _ = request.await?.release().await.unwrap(),
+            "fence" => _ = request.fenced().await?.release().await.unwrap(),
+            "share" => _ = request.shared().await?.release().await.unwrap(),
+            "permit" => _ = request.one_of(2).await?.release().await.unwrap(),
+            "permits" => _ = request.some_of(2, 2).await?.release().await.unwrap(),
+            _ => panic!("no such kind: {kind}"),
+        }
+        Ok(())
+    };
+    match granted.await {
+        Ok(()) => json!(true),
+        Err(LockError::Taken { .. }) => json!(false),
+        Err(error) => panic!("{error}"),
     }
 }
 
