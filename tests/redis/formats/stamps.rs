@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use redquorum::Builder;
 
-use super::STOCK;
 use super::sample::scenes;
+use super::{CACHE, STOCK};
 use crate::quarantine::long_quarantine;
 use crate::support::client::{cold, until_all_vote};
 use crate::support::server::{DURABLE, Server};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-async fn promoted_replica() -> Server {
-    let (primary, server) = tokio::join!(Server::start(), Server::start());
+async fn promoted_replica(arguments: &[&str]) -> Server {
+    let (primary, server) = tokio::join!(Server::start(), Server::start_with(arguments));
     server.follow(&primary).await;
     server.run("REPLICAOF NO ONE").await;
     server
@@ -28,7 +28,7 @@ async fn each_ends_the_quarantine(
     let refused = cold(builder.clone()).lock(STOCK).try_once().await;
     assert_contains!(refused.unwrap_err(), "quarantine");
     for scene in scenes(name, first_format) {
-        // No release has stored a ledger, and a flush would start a quarantine.
+        // A flush would start a quarantine.
         let stored: Vec<String> = server.ask("KEYS *").await;
         server.run(&format!("DEL {}", stored.join(" "))).await;
         scene.load_some(server, keys, HOUR).await;
@@ -38,7 +38,7 @@ async fn each_ends_the_quarantine(
 
 #[tokio::test]
 async fn s13_a_promoted_server_is_as_old_as_its_stored_stamp() {
-    let server = promoted_replica().await;
+    let server = promoted_replica(&[]).await;
     let builder = long_quarantine([server.url()]);
     each_ends_the_quarantine(("promoted server", 2, ""), &server, builder).await;
 }
@@ -52,15 +52,19 @@ async fn s13_a_durable_server_is_as_old_as_its_stored_stamp() {
 
 #[tokio::test]
 async fn s27_a_stored_proof_of_a_switchover_ends_the_quarantine() {
-    let server = promoted_replica().await;
+    let server = promoted_replica(&[]).await;
     let builder = long_quarantine([server.url()]);
     each_ends_the_quarantine(("switchover", 5, "{switchover-"), &server, builder).await;
 }
 
 #[tokio::test]
 async fn s24_a_pause_whose_end_is_stored_is_over() {
-    let server = promoted_replica().await;
-    let builder = long_quarantine([server.url()]).ttl(2 * HOUR);
-    let builder = builder.max_pause(HOUR / 2);
-    each_ends_the_quarantine(("ended pause", 6, ""), &server, builder).await;
+    for (scene, arguments) in [
+        (("ended pause", 6, ""), &[][..]),
+        (("ended pause on a cache", 9, ""), &CACHE),
+    ] {
+        let server = promoted_replica(arguments).await;
+        let builder = long_quarantine([server.url()]).ttl(2 * HOUR);
+        each_ends_the_quarantine(scene, &server, builder.max_pause(HOUR / 2)).await;
+    }
 }
