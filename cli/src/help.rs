@@ -77,9 +77,11 @@ Risks, by their names for --accept-risk:
                  twice, or let a lock overwrite your data.
   calendar       The period of --once-per looks like months or a year, as 30d does. Periods
                  don't follow the calendar, so use --once instead.
-  eviction       A master can evict markers, so --once and --once-per are refused. If it can
-                 evict locks unnoticed, every run is refused once it has evicted a key.
-                 Otherwise `run` only warns.
+  eviction       A master can evict any key, so --once, --once-per and --min-hold are refused.
+                 Or its ledger is full, so a new run of --once or --once-per is refused. If it
+                 can evict locks unnoticed, every run is refused once it has evicted a key.
+                 With the risk accepted, a job can run twice, and `run` skips the quarantine
+                 after an evicted ledger, in which a lock can then get two holders.
   identity       A master's INFO is forbidden or has no ids, so it may be the same server as
                  another master. A single such master gets only a warning, as does one whose
                  INFO lacks master_replid, or whose address leads to unrelated servers. Accepting

@@ -483,7 +483,8 @@ impl<K: Kind> Request<K> {
     /// TTL costs one more round trip, which waits up to the short master timeout for slow masters.
     /// The attempt fails if no quorum confirms the hold. A minimum hold lengthens neither the lease
     /// nor the *quarantine*, the time in which a restarted master grants no locks. So a master that
-    /// restarts without persistence after the release forgets the hold.
+    /// restarts without persistence after the release forgets the hold. A master that can
+    /// [evict any key](crate::guide::operations#eviction) refuses the request.
     ///
     /// A release returns as usual, but the masters keep the key until the minimum hold is over. The
     /// first waiting request tries again at that moment, but one for any permit of a semaphore may

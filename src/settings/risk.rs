@@ -28,31 +28,45 @@ pub enum Risk {
     /// The period of [`once_every`](crate::Request::once_every) looks like some months or a year,
     /// but does not follow the calendar. Such a request is refused.
     Calendar,
-    /// A master can evict markers, because its `maxmemory-policy` is `allkeys-*`, so
-    /// [`once`](crate::Request::once) is refused there. A master that can evict locks unnoticed, as
-    /// one without scripts can, is refused altogether once it has evicted a key.
+    /// A master can evict keys that no [ledger](crate::guide::operations#eviction) protects. The
+    /// library refuses these cases, and accepting the risk has these effects:
     ///
-    /// On other servers, the [ledger](crate::guide::operations#eviction) protects the keys, within
-    /// these limits:
+    /// | refused | with the risk accepted |
+    /// |---|---|
+    /// | [`once`](crate::Request::once) and [`min_hold`](crate::Request::min_hold) under `allkeys-*` | A job can run twice, and a minimum hold can end early. |
+    /// | a new run of `once` while the ledger takes a quarter of the server's memory | The run's marker gets no copy, so the job can run again if the marker is evicted. |
+    /// | all new locks on a master that has evicted a key and can evict locks unnoticed, as one without scripts can | A lock can get two holders. |
+    ///
+    /// A new client that accepts the risk also skips the quarantine after a server may have evicted
+    /// its ledger. It can then share a lock with a holder that has not yet put its key back.
+    ///
+    /// The ledger has these limits:
     ///
     /// - Clients notice within 5 s that you have turned eviction on, and a held lock gets its copy
-    ///   at its next extension. Until then, an eviction can give the lock a second holder. Earlier
-    ///   markers and minimum holds never get a copy.
+    ///   at its next extension. Until then, an eviction can give the lock a second holder. An
+    ///   earlier marker gets its copy when a request for its job reads it, and an earlier minimum
+    ///   hold gets none.
     /// - Under `allkeys-*`, a running client keeps the ledger in use by reading it each second.
     ///   Without one, as between cron jobs, a busy cache evicts the ledger, and the next request
-    ///   waits for a whole quarantine. A cache that turns over within about 3 s can evict the
-    ///   ledger even then, so that quarantines repeat and requests fail.
+    ///   waits for a whole quarantine. Quarantines recur even beside a running client under
+    ///   `allkeys-random` and `allkeys-lrm`, and on a cache that turns over within about 3 s.
+    /// - If a server hides that its policy is `allkeys-*`, locks are safe, but a job can run twice.
+    /// - The bound refuses only runs. Locks, tickets and minimum holds count towards it, but always
+    ///   get their copies. Each key prefix and database has a ledger with a bound of its own.
     /// - An evicted queue loses the order of its waiters.
-    /// - Where shards share one address, `list` misses an evicted lock. With `allkeys-*`, such a
-    ///   server can evict locks unnoticed.
+    /// - Where shards share one address, each slot has a ledger. Their total size is estimated from
+    ///   a sample, which misses a few large ones, so each lock with very many markers can take a
+    ///   quarter by itself. `list` misses an evicted lock there, and copies count only while the
+    ///   server can evict. With `allkeys-*`, such a server can evict locks unnoticed.
     /// - Running clients notice `FLUSHALL` and `FLUSHDB` at once. If the server has disabled
-    ///   `CLIENT`, or after `SWAPDB`, they can need 5 s, and a lock can get a second holder in that
-    ///   time. The quarantine counts from when the first client notices the loss.
+    ///   `CLIENT` or `HELLO`, or after `SWAPDB`, they can need 5 s, and a lock can get a second
+    ///   holder in that time. The quarantine counts from when the first client notices the loss.
     /// - A new client relies on the server's statistics to tell a lost ledger from one that never
-    ///   existed. So the first client of a key prefix waits through one quarantine if any database
-    ///   has been emptied since the server's start, or if a server with `allkeys-*` has evicted a
-    ///   key. It misses the loss if somebody has since run `CONFIG RESETSTAT`, or changed that
-    ///   policy.
+    ///   existed. So the first client of a key prefix waits through one quarantine if the server has
+    ///   evicted a key under `allkeys-*` or a hidden policy, or if any database has been emptied. It
+    ///   is spared the latter if its own database has keys that have been idle for longer, which
+    ///   takes `+randomkey +object`. It misses a loss if somebody has since run `CONFIG RESETSTAT`,
+    ///   or changed the policy.
     Eviction,
     /// A master has renamed `DEL`, and may be unable to restart once a lock has expired.
     ///
@@ -101,8 +115,8 @@ pub enum Risk {
     /// client uses substitutes, which the ACL must allow.
     ///
     /// An ACL selector that grants the write commands needs both key patterns. On Redis 6.0, leave
-    /// out `resetchannels &redquorum:*`, and add `+hello`. `ACL LOG` lists the refused commands,
-    /// and on Redis 6 also harmless entries from the client's own checks.
+    /// out `resetchannels &redquorum:*`, and add `+hello +zrangebylex`. `ACL LOG` lists the refused
+    /// commands, and on Redis 6 also harmless entries from the client's own checks.
     Permissions,
     /// The masters may forget the run of a job in a restart or a crash.
     Persistence,

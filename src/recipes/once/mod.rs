@@ -64,6 +64,10 @@ impl Request<Plain> {
     /// the run, or with [`until_success`](Once::until_success) from the run's success.
     /// `remember_for` must be at least 100 ms and less than 2^62 ms, and should be longer than the
     /// run.
+    ///
+    /// Each run takes about 500 bytes for that time on a server that evicts keys. Such a server
+    /// [has room](crate::guide::operations#eviction) for about 500 runs for each MB of its memory.
+    /// Further runs are refused until earlier ones are forgotten.
     pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once {
         Once::new(self, Schedule::named(name.as_ref(), remember_for))
     }
@@ -256,6 +260,7 @@ impl<K: Kind> Once<K> {
     /// |---|---|
     /// | an error that [`is_busy`](HoldError::is_busy) | another client has the lock. The section did not start |
     /// | an error whose cause is [`HalfWritten`](crate::LockError::HalfWritten) | a client stopped halfway through writing the marker. The section did not start |
+    /// | an error with a [`Fault::Unsafe`](crate::Fault::Unsafe) | the masters can evict the marker, or have no room for its copy. The section did not start. Room returns as markers expire, although the error counts as permanent |
     /// | any other [`HoldError::Lock`] | as for a [`Request`]. The section did not start |
     /// | [`HoldError::Lost`], [`HoldError::Shutdown`] | as for [`Request::hold`] |
     /// | [`HoldError::Unrecorded`] | with `until_success`: the section succeeded, but the job may run again |
@@ -306,6 +311,7 @@ impl<K: Kind> Once<K> {
     /// # use redquorum::{Outcome, Redlock};
     /// # async fn apply_event(_id: u64) -> anyhow::Result<()> { Ok(()) }
     /// /// Handles a webhook. The sender delivers the event again after an error.
+    /// /// A cache of 1 GB can remember about 500 000 events, which is 70 000 a day.
     /// async fn webhook(redlock: &Redlock, id: u64) -> anyhow::Result<()> {
     ///     let week = Duration::from_secs(7 * 24 * 3600);
     ///     let job = redlock.lock(format!("event:{id}")).once("apply", week).until_success();

@@ -20,6 +20,8 @@ const MOST_BIRTHS: u8 = 3;
 #[derive(Clone, Copy, Debug)]
 struct Rules {
     keeps_copies: bool,
+    /// Copies still count on a server that no longer evicts, and gets no new ones.
+    heeds_old_copies: bool,
     checks_birth: bool,
     /// A new client that finds no ledger asks the server whether it has lost data.
     reads_statistics: bool,
@@ -27,6 +29,7 @@ struct Rules {
 
 const ALL_RULES: Rules = Rules {
     keeps_copies: true,
+    heeds_old_copies: true,
     checks_birth: true,
     reads_statistics: true,
 };
@@ -39,6 +42,7 @@ struct State {
     birth: Option<Birth>,
     births: u8,
     has_lost_data: bool,
+    has_stopped_evicting: bool,
     was_put_back: bool,
     clients: [Client; 2],
 }
@@ -67,6 +71,8 @@ enum Action {
     EvictKey,
     /// Only under `allkeys-*`. Together with `EvictKey`, this is a flush.
     EvictLedger,
+    /// The policy becomes `noeviction`.
+    StopEvicting,
     Tick,
 }
 
@@ -111,17 +117,26 @@ impl Rules {
         if self.checks_birth && !is_same_ledger {
             return None;
         }
-        state.was_put_back |= state.key.is_none() && state.copy.is_some();
-        state.key = state.key.or(state.copy);
+        // Only a holder puts its key back. The copy of another holder just refuses the request.
+        let copy = state
+            .copy
+            .filter(|_| self.heeds_old_copies || !state.has_stopped_evicting);
+        let found = state.key.or(copy);
+        if found.is_some_and(|(owner, _)| owner == client) {
+            state.was_put_back |= state.key.is_none();
+            state.key = found;
+        }
         // In quarantine, only a holder may set its key again (S20).
         let is_holder = own.lease > 0;
-        let may_set = match state.key {
+        let may_set = match found {
             Some((owner, _)) => is_holder && owner == client,
             None => is_holder || own.quarantine == 0,
         };
         if may_set {
             state.key = Some((client, TTL));
-            state.copy = state.key.filter(|_| self.keeps_copies);
+            state.copy = state
+                .key
+                .filter(|_| self.keeps_copies && !state.has_stopped_evicting);
             state.clients[client].lease = TTL;
         }
         Some(())
@@ -140,7 +155,12 @@ impl Model for Rules {
         for client in 0..2 {
             actions.extend([Action::Connect, Action::Ask, Action::Release].map(|of| of(client)));
         }
-        actions.extend([Action::EvictKey, Action::EvictLedger, Action::Tick]);
+        actions.extend([
+            Action::EvictKey,
+            Action::EvictLedger,
+            Action::StopEvicting,
+            Action::Tick,
+        ]);
     }
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
@@ -153,7 +173,9 @@ impl Model for Rules {
                 state.key.take_if(|(owner, _)| *owner == client);
                 state.copy.take_if(|(owner, _)| *owner == client);
             }
+            Action::EvictKey if state.has_stopped_evicting => return None,
             Action::EvictKey => state.key = None,
+            Action::StopEvicting => state.has_stopped_evicting = true,
             Action::EvictLedger => {
                 (state.copy, state.birth, state.has_lost_data) = (None, None, true);
             }
@@ -205,6 +227,15 @@ fn s29_no_eviction_and_no_flush_gives_a_second_holder() {
 fn s29_without_copies_an_evicted_key_gives_two_holders() {
     Rules {
         keeps_copies: false,
+        ..ALL_RULES
+    }
+    .violates(ONE_HOLDER);
+}
+
+#[test]
+fn s29_a_server_that_no_longer_evicts_still_needs_its_copies() {
+    Rules {
+        heeds_old_copies: false,
         ..ALL_RULES
     }
     .violates(ONE_HOLDER);
