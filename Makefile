@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-root test-long build-hosts test-hosts test-samples check-install interop tls model mutants simulate simulate-fleet chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-recovery bench-core bench-instructions bench-life ci
+.PHONY: help demo masters stop-masters test test-root test-long build-hosts test-hosts test-samples check-install interop tls model mutants simulate simulate-fleet chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-recovery bench-core bench-instructions bench-life ci
 
 # Where scripts/need links Valkey under Redis's names, on a machine without Redis.
 export PATH := $(PATH):$(CURDIR)/target/valkey
@@ -20,6 +20,12 @@ help: ## List the targets
 demo: ## Run the demo on five local masters
 	@scripts/need redis-server cc
 	CARGO_INCREMENTAL=0 cargo run --locked $(QUICK_BUILD) --example demo -- $(ARGS)
+
+masters: ## Start five local masters, and print the line to export
+	@scripts/masters start
+
+stop-masters: ## Stop those masters
+	@scripts/masters stop
 
 test: ## Run the quick tests on local masters; ALL=1 runs all suites
 	@scripts/need redis-server cc openssl $(if $(ALL),jq)

@@ -1,15 +1,13 @@
 //! The program of the README: waits for a lock, and works under it.
 //!
-//!     redis-server --bind 127.0.0.1 --save '' &
-//!     cargo run --example basic
+//! Start the masters with `make masters`, and run the `export` line that it prints. Then:
 //!
-//! `REDQUORUM_MASTERS` names other servers.
+//!     cargo run --example basic
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
-    let masters = std::env::var("REDQUORUM_MASTERS").unwrap_or("redis://127.0.0.1".into());
-    let builder = redquorum::Redlock::builder().masters([masters]);
+    let builder = redquorum::Builder::from_env()?;
     let redlock = builder.key_prefix("lock:").connect().await?;
 
     let updating = redlock.lock("stock:42").run(async |_lease| {

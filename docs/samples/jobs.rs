@@ -1,9 +1,3 @@
-async fn report(redlock: &redquorum::Redlock) -> anyhow::Result<String> {
-    let request = redlock.lock("report").wait(std::time::Duration::from_secs(2));
-    let report = request.run(async |_lease| anyhow::Ok(tokio::fs::read_to_string("Cargo.toml").await?)).await?;
-    Ok(report)
-}
-
 async fn consume(redlock: &redquorum::Redlock, message: &str) -> anyhow::Result<()> {
     let once = redlock.lock(format!("message:{message}")).once("handle", std::time::Duration::from_secs(86_400));
     let outcome = once.until_success().run(async |_run| {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::Redlock;
+use redquorum::{Builder, Redlock};
 use tokio::time::{Instant, sleep};
 
 use crate::masters::Masters;
@@ -45,9 +45,19 @@ async fn it_waits_for_the_holder() {
     assert_eq!(log.count("the stock is updated"), 1);
 }
 
+#[tokio::test]
+async fn without_the_variable_it_fails_and_names_it() {
+    let mut command = example("basic");
+    command.env_remove("REDQUORUM_MASTERS");
+    let log = Log::new();
+    let mut basic = Program::start(command.env_remove("REDQUORUM_CONFIG"), &log);
+    assert_eq!(basic.exit().await.code(), Some(1));
+    assert_contains!(log.lines()[0], "REDQUORUM_MASTERS: no masters are named");
+    assert_eq!(log.count("the stock is updated"), 0);
+}
+
 /// The example's `main`, with other work.
-async fn program(masters: String, work: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let builder = redquorum::Redlock::builder().masters([masters]);
+async fn program(builder: Builder, work: impl Future<Output = ()>) -> anyhow::Result<()> {
     let redlock = builder.key_prefix("lock:").connect().await?;
 
     let updating = redlock.lock("stock:42").run(async |_lease| {
@@ -60,7 +70,7 @@ async fn program(masters: String, work: impl Future<Output = ()>) -> anyhow::Res
 #[test]
 fn the_program_here_differs_from_the_example_only_in_its_work() {
     let example = include_str!("../../examples/basic.rs");
-    let (_set_up, code) = example.split_once("let builder").unwrap();
+    let (_set_up, code) = example.split_once("let redlock").unwrap();
     let work = code.lines().find(|line| line.contains("// your work"));
     let code = code.replace(work.unwrap().trim(), "work.await;");
     assert_contains!(include_str!("basic.rs"), code.as_str());
@@ -80,7 +90,8 @@ async fn the_lock_is_kept_through_30_s_of_work() {
         }
         has_worked = true;
     };
-    program(server.url(), work).await.unwrap();
+    let builder = Redlock::builder().masters([server.url()]);
+    program(builder, work).await.unwrap();
     assert!(has_worked);
     assert_eq!(server.get(KEY).await, None);
 }

@@ -22,9 +22,11 @@ mod hosts;
 mod interrupted;
 mod job;
 mod leader;
+mod local_masters;
 mod manual;
 mod tested;
 mod textbook;
+mod tutorial;
 
 use helpers::{database, masters, program, provider};
 

@@ -32,6 +32,16 @@ fn it_shows_the_code_of_the_examples() {
     assert_shows(README, &[BASIC]);
     assert_shows(include_str!("../../docs/guide.md"), &[]);
     assert_shows(include_str!("../../docs/jobs.md"), &[CHECKOUT, JOB, LEADER]);
+    assert_shows(
+        include_str!("../../docs/tutorial.md"),
+        &[
+            include_str!("../../examples/tutorial/unlocked.rs"),
+            include_str!("../../examples/tutorial/locked.rs"),
+            include_str!("../../examples/tutorial/sell.rs"),
+            include_str!("../../examples/tutorial/skip.rs"),
+            include_str!("../../examples/tutorial/once.rs"),
+        ],
+    );
 }
 
 #[test]
@@ -100,7 +110,7 @@ fn containers_are_started_with_either_generation_of_compose() {
         include_str!("../../docker-compose.sentinel.yml"),
     ] {
         let line = text.lines().find(|line| line.contains(" up -d")).unwrap();
-        let command = line.trim_start_matches(['#', ' ']);
+        let command = line.trim_start_matches(['#', ' ', '`']);
         assert!(command.starts_with("scripts/compose "), "{command}");
     }
 }
@@ -142,11 +152,15 @@ fn all_samples_but_the_ports_use_one_key_prefix() {
     files.extend([root.join("README.md"), root.join("cli/README.md")]);
     files.extend(files_in(&root.join("src"), "rs"));
     let has_prefix = |code: &str| code.contains(r#".key_prefix("lock:")"#);
+    let has_client = |code: &str| {
+        let reads_prefix = code.contains("REDQUORUM_KEY_PREFIX=lock:");
+        code.contains("Redlock::builder()") || code.contains("Builder::from_env()") && !reads_prefix
+    };
     let mut clients = 0;
     for file in files {
         let text = fs::read_to_string(&file).unwrap();
         for sample in text.split("```").skip(1).step_by(2) {
-            if sample.contains("Redlock::builder()") && !sample.contains(".memory_masters(") {
+            if has_client(sample) && !sample.contains(".memory_masters(") {
                 assert!(has_prefix(sample), "{file:?}: {sample}");
                 clients += 1;
             }
@@ -160,9 +174,6 @@ fn all_samples_but_the_ports_use_one_key_prefix() {
     assert!(clients > 10, "only {clients} samples were found");
     for file in files_in(&root.join("examples"), "rs") {
         let code = fs::read_to_string(&file).unwrap();
-        assert!(
-            has_prefix(&code) || !code.contains("Redlock::builder()"),
-            "{file:?}"
-        );
+        assert!(has_prefix(&code) || !has_client(&code), "{file:?}");
     }
 }

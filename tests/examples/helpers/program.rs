@@ -1,6 +1,7 @@
 //! An example as a child process, and what it prints.
 
 use std::fs::File;
+use std::io::Write;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -25,9 +26,26 @@ pub(crate) struct Program(Child);
 
 impl Program {
     pub(crate) fn start(command: &mut Command, log: &Log) -> Self {
+        Self::start_with(Stdio::null(), command, log)
+    }
+
+    /// Starts a program whose input comes from [`press_enter`](Self::press_enter).
+    pub(crate) fn start_interactive(command: &mut Command, log: &Log) -> Self {
+        Self::start_with(Stdio::piped(), command, log)
+    }
+
+    fn start_with(input: Stdio, command: &mut Command, log: &Log) -> Self {
         let file = || File::options().append(true).open(&log.0).unwrap();
-        let command = command.stdin(Stdio::null()).stdout(file()).stderr(file());
+        let command = command.stdin(input).stdout(file()).stderr(file());
         Self(command.spawn().unwrap())
+    }
+
+    pub(crate) fn press_enter(&mut self) {
+        self.0.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
+    }
+
+    pub(crate) fn id(&self) -> u32 {
+        self.0.id()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

@@ -1,5 +1,5 @@
-//! Runs the samples of `docs/tutorial.md` and `docs/guide.md`. Those that come from the examples
-//! are tested in `tests/examples/`.
+//! Runs the samples of `docs/guide.md`. Those of the tutorial and the recipes come from the
+//! examples, and are tested in `tests/examples/`.
 
 use crate::helpers::{masters, redlock};
 
@@ -7,13 +7,10 @@ include!("../../../docs/samples/jobs.rs");
 
 #[tokio::test(start_paused = true)]
 async fn the_samples_run() {
-    let samples = |page: &'static str| {
-        page.split("```")
-            .filter_map(|block| block.strip_prefix("rust\n"))
-    };
-    let tutorial = samples(include_str!("../../../docs/tutorial.md")).take(1);
-    let blocks: Vec<_> = tutorial
-        .chain(samples(include_str!("../../../docs/guide.md")).take(3))
+    let blocks: Vec<_> = include_str!("../../../docs/guide.md")
+        .split("```")
+        .filter_map(|block| block.strip_prefix("rust\n"))
+        .take(3)
         .collect();
     assert_eq!(
         blocks.join("\n"),
@@ -21,7 +18,6 @@ async fn the_samples_run() {
     );
 
     let redlock = &redlock(&masters::<3>());
-    assert!(report(redlock).await.unwrap().contains("redquorum"));
     for _delivery in 0..2 {
         consume(redlock, "m1").await.unwrap();
         assert_eq!(redlock.markers("message:m1").await.unwrap().len(), 1);
