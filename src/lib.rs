@@ -8,8 +8,7 @@
 //! #[tokio::main]
 //! async fn main() -> anyhow::Result<()> {
 //!     tracing_subscriber::fmt::init();
-//!     let masters = std::env::var("REDQUORUM_MASTERS").unwrap_or("redis://127.0.0.1".into());
-//!     let builder = redquorum::Redlock::builder().masters([masters]);
+//!     let builder = redquorum::Builder::from_env()?;
 //!     let redlock = builder.key_prefix("lock:").connect().await?;
 //!
 //!     let updating = redlock.lock("stock:42").run(async |_lease| {
