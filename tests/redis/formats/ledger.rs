@@ -144,9 +144,9 @@ async fn s29_stored_copies_of_shares_admit_another_reader_and_outlast_it() {
         evict(&server).await;
         share.release().await.unwrap();
         assert_eq!(members(&server).await, stored);
+        assert_eq!(server.ask::<Vec<(String, u64)>>(shares).await, before);
         evict(&server).await;
         assert_taken(&redlock).await;
-        assert_eq!(server.ask::<Vec<(String, u64)>>(shares).await, before);
     }
 }
 

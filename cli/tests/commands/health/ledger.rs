@@ -70,7 +70,7 @@ async fn a_user_that_may_only_read_sees_an_evicted_lock_after_one_error() {
     fleet.run("ACL SETUSER reader on >secret ~* +@read").await;
     let masters = format!("--masters redis://reader:secret@{}", fleet[0].addr());
     let refused = host.run(&format!("redquorum who a {masters}")).await;
-    let words = refused.err.split([' ', ')', ',']);
+    let words = refused.err.split([' ', ')', ',', ':']);
     let rules = Vec::from_iter(words.filter(|word| word.starts_with('+')));
     fleet
         .run(&format!("ACL SETUSER reader {}", rules.join(" ")))

@@ -35,8 +35,8 @@ impl Feature {
         matches!(self, Self::Lock(Kind::Fenced | Kind::Election))
     }
 
-    pub fn is_once(self) -> bool {
-        matches!(self, Self::Lock(kind) if kind.is_once())
+    pub fn leaves_key(self) -> bool {
+        matches!(self, Self::Lock(kind) if kind.is_once() || kind == Kind::MinHold)
     }
 
     /// As the manual lists them.
@@ -50,8 +50,8 @@ impl Feature {
         match features.len() {
             0 => "nothing".to_owned(),
             count if count == Self::all().count() => "everything".to_owned(),
-            _ if features.iter().all(|feature| feature.is_once()) => {
-                "jobs that run once".to_owned()
+            _ if features.iter().all(|feature| feature.leaves_key()) => {
+                "jobs that run once, minimum holds".to_owned()
             }
             _ => Vec::from_iter(features.iter().map(name)).join(", "),
         }

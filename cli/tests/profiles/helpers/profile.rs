@@ -44,7 +44,7 @@ impl Profile {
         Rented::Arguments(&["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"]),
     );
     pub const ALL_KEYS_CACHE: Self = Self {
-        fails: Feature::is_once,
+        fails: Feature::leaves_key,
         remedy: "volatile-lru",
         ..Self::working(
             "the server evicts any key",

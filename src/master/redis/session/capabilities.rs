@@ -78,7 +78,7 @@ fn no_release_fault(error: &RedisError) -> Fault {
     let kind = ServerError::of(error);
     let remedy = kind
         .and_then(remedy_for_scripts)
-        .unwrap_or("allow +eval +evalsha");
+        .unwrap_or("allow +eval +evalsha, and +time to list locks");
     let said = protocol::describe(error);
     let cause = format!("{said}; it allows neither EVAL nor DELIFEQ nor DELEX, so that locks can't be released ({remedy})").into();
     if kind.is_some_and(ServerError::is_permanent) {
