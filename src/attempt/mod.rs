@@ -78,8 +78,12 @@ pub(crate) fn send_to_all(target: &Target<'_>, take: Action) -> Box<Claim> {
     send_to_all_but(MasterSet::EMPTY, target, take)
 }
 
-/// Like [`send_to_all`], but the `spared` masters too are asked only if the verdict needs them.
-pub(crate) fn send_to_all_but(spared: MasterSet, target: &Target<'_>, take: Action) -> Box<Claim> {
+/// Like [`send_to_all`], but leaves out the masters that have refused a job's run.
+pub(crate) fn send_to_all_but(
+    refusers: MasterSet,
+    target: &Target<'_>,
+    take: Action,
+) -> Box<Claim> {
     let masters = &target.masters;
     let is_shared = matches!(take, Action::TakeShared(..));
     let label = masters.settings.owner.as_deref().map(|owner| {
@@ -97,8 +101,13 @@ pub(crate) fn send_to_all_but(spared: MasterSet, target: &Target<'_>, take: Acti
     }
     // The lease counts from before the first command is sent (S2).
     let started = masters.clock.now();
-    let mut replies = Replies::send_at(started, masters.every().without(spared), masters, &command);
-    replies.skip(spared, &command);
+    let mut replies = Replies::send_at(
+        started,
+        masters.every().without(refusers),
+        masters,
+        &command,
+    );
+    replies.leave_out(refusers);
     Claim::new(target.coordinator, &command, replies, target.has_margin)
 }
 

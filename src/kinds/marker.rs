@@ -6,10 +6,10 @@
 //! after the run instead. A client with an owner also writes the run's result into the marker, for
 //! operators. No decision depends on the result. In this file, `job` is the lease of the job's lock.
 
-use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{mem, slice};
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -389,16 +389,19 @@ pub(crate) async fn record_success(marker: &Marker, job: &LeaseState) -> Result<
     let began = Instant::now();
     let value = with_result(&claim.token().min_hold_value(), Some(RunResult::Succeeded));
     let ttl = claim.ttl().as_duration();
+    let mut refusers = marker.refused_by;
     // If the marker's lifetime is already over, no request competes for its period any more, and
     // nothing needs to be written.
     while let Ok(life) = Ttl::new(marker.life(claim.masters())) {
         let masters = claim.live_masters();
         let quorum = masters.settings.quorum;
         let limit = masters.long_timeout(ttl);
+        // After a failure, the masters that have no room may be needed for a quorum.
+        let refusers = mem::replace(&mut refusers, MasterSet::EMPTY);
         let mut writes = set(
             &masters,
             masters.every(),
-            marker.refused_by,
+            refusers,
             &marker.key,
             &value,
             life,

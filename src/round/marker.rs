@@ -146,20 +146,20 @@ fn restore_missing(mut reads: Replies, read: Arc<Command>) {
 }
 
 /// Sets a committed marker on each of `some` where the key is free. A stopped server executes this
-/// when it resumes. The `spared` masters are asked only if a verdict needs them.
+/// when it resumes. The `refusers` of the run are left out.
 pub(crate) fn set(
     masters: &Arc<Masters>,
     some: MasterSet,
-    spared: MasterSet,
+    refusers: MasterSet,
     key: &Arc<[u8]>,
     value: &str,
     life: Ttl,
 ) -> Replies {
     let value = Token::stored(value, false);
     let command = Command::new(Action::Restore(life), key.clone(), value);
-    let mut sets = Replies::send_to(some.without(spared), masters, &command);
+    let mut sets = Replies::send_to(some.without(refusers), masters, &command);
     sets.ask_skipped(sets.silent());
-    sets.skip(spared, &command);
+    sets.leave_out(refusers);
     sets
 }
 

@@ -13,6 +13,7 @@ use crate::error::report::RoundReport;
 use crate::master::queue::Advice;
 use crate::master::{Answer, Command, Fault, Inbox, LateReplies, Need, ReplyTo};
 use crate::runtime::timeout::within;
+use crate::settings::risk::Risk;
 use crate::settings::timing::SHORT_TIMEOUT;
 
 /// A command that was sent to all masters.
@@ -402,6 +403,14 @@ impl Replies {
     /// stepped down.
     pub(crate) fn broken(&self) -> MasterSet {
         self.select(Slot::is_broken)
+    }
+
+    /// Counts these masters, which were not sent the command, as absent because they refused the run.
+    pub(crate) fn leave_out(&mut self, refusers: MasterSet) {
+        for master in refusers.iter() {
+            let (risk, cause) = (Risk::Eviction, "it can't keep this run's marker".into());
+            self.slots[master] = Slot::new(Err(Fault::Unsafe { risk, cause }), None, 0);
+        }
     }
 
     /// The masters that were refused as unsafe.

@@ -38,14 +38,15 @@ pub enum Risk {
     /// | all new locks on a master that has evicted a key and can evict locks unnoticed, as one without scripts can | A lock can get two holders. |
     ///
     /// A new client that accepts the risk also skips the quarantine after a server may have evicted
-    /// its ledger. It can then share a lock with a holder that has not yet put its key back.
+    /// its ledger, which it can't tell from a flush there. It can then share a lock with a holder that
+    /// has not yet put its key back.
     ///
     /// The ledger has these limits:
     ///
     /// - Clients notice within 5 s that you have turned eviction on, and a held lock gets its copy
     ///   at its next extension. Until then, an eviction can give the lock a second holder. An
-    ///   earlier marker gets its copy when a request for its job reads it, and an earlier minimum
-    ///   hold gets none.
+    ///   earlier marker gets its copy when a request for its job reads it, if there is room. An
+    ///   earlier minimum hold gets none.
     /// - Under `allkeys-*`, a running client keeps the ledger in use by reading it each second.
     ///   Without one, as between cron jobs, a busy cache evicts the ledger, and the next request
     ///   waits for a whole quarantine. Quarantines recur even beside a running client under
@@ -60,7 +61,8 @@ pub enum Risk {
     ///   server can evict. With `allkeys-*`, such a server can evict locks unnoticed.
     /// - Running clients notice `FLUSHALL` and `FLUSHDB` at once. If the server has disabled
     ///   `CLIENT` or `HELLO`, or after `SWAPDB`, they can need 5 s, and a lock can get a second
-    ///   holder in that time. The quarantine counts from when the first client notices the loss.
+    ///   holder in that time. The quarantine counts from when the first client notices the loss. A
+    ///   `SWAPDB` with a database that has a ledger of its own is noticed only by running clients.
     /// - A new client relies on the server's statistics to tell a lost ledger from one that never
     ///   existed. So the first client of a key prefix waits through one quarantine if the server has
     ///   evicted a key under `allkeys-*` or a hidden policy, or if any database has been emptied. It

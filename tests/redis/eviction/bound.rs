@@ -8,11 +8,11 @@ use redquorum::{HoldError, MarkerIncident, Outcome, Redlock, Risk};
 use super::*;
 use crate::acl::{documented, set_user};
 use crate::quarantine::incomplete_info::imitated;
+use crate::support;
 use crate::support::fleet::Fleet;
 use crate::support::imitation::Imitation;
 use crate::support::kind::DAY;
 use crate::support::shards::{DEFAULTS, Shards};
-use crate::support::{self, inspect};
 
 const MB: u64 = 1 << 20;
 
@@ -51,9 +51,9 @@ impl Application {
         written.expect("the application's writes succeed");
     }
 
+    /// Not by a script, because from Redis 8 on a script's garbage counts as used memory.
     async fn entries(&self, server: &Server) -> usize {
-        let script = "return #redis.call('KEYS', 'cached:*')";
-        inspect::ask(&server.url(), redis::cmd("EVAL").arg((script, 0))).await
+        server.ask::<Vec<String>>("KEYS cached:*").await.len()
     }
 }
 
@@ -99,21 +99,11 @@ impl<'a> Jobs<'a> {
     }
 }
 
-/// The memory that the server can't evict, apart from that of an empty server.
-async fn size_of_ledgers(server: &Server) -> u64 {
-    let script = "local sum = 0
-        for _, key in ipairs(redis.call('KEYS', '*{ledger-*')) do
-          for _, member in ipairs(redis.call('ZRANGE', key, 0, -1)) do sum = sum + #member + 105 end
-        end
-        return sum";
-    let single = redis::cmd("MEMORY")
-        .arg(("USAGE", LEDGER, "SAMPLES", 0))
-        .take();
-    match server.info("cluster", "cluster_enabled").await.as_deref() {
-        Some("0") => inspect::ask::<Option<u64>>(&server.url(), &single).await,
-        _ => None,
-    }
-    .unwrap_or(inspect::ask(&server.url(), redis::cmd("EVAL").arg((script, 0))).await)
+async fn size_of_ledger(server: &Server) -> u64 {
+    let keys: Vec<String> = server.ask(&format!("KEYS *{LEDGER}")).await;
+    server
+        .ask(&format!("MEMORY USAGE {} SAMPLES 0", keys[0]))
+        .await
 }
 
 async fn assert_is_good_guest(server: &Server, memory: u64, builder: Builder, name_length: usize) {
@@ -129,9 +119,15 @@ async fn assert_is_good_guest(server: &Server, memory: u64, builder: Builder, na
 
     let (count, refusal) = jobs.run_until_refused(&mut application).await;
     assert!(refusal.is_permanent(), "{refusal}");
-    assert_contains!(refusal, "ledger", "B, a quarter", "risk `eviction`");
-    let size = size_of_ledgers(server).await;
-    let about_a_quarter = memory / 6..memory * 3 / 8;
+    assert_contains!(
+        refusal,
+        "ledger",
+        "B and is limited to a quarter",
+        "risk `eviction`"
+    );
+    let size = size_of_ledger(server).await;
+    let for_data = memory - 2 * MB;
+    let about_a_quarter = for_data / 6..for_data * 3 / 8;
     assert!(about_a_quarter.contains(&size), "{size} after {count}");
 
     running.release().await.unwrap();
@@ -207,7 +203,7 @@ async fn new_runs_start_again_once_markers_have_expired() {
     store_copies(&server, 0..3_000, DAY).await;
     assert_contains!(jobs.run(0).await.unwrap_err(), "ledger");
     let states = redlock.masters().await;
-    assert_contains!(states.warnings()[0], "new runs are refused from 1.0 MB");
+    assert_contains!(states.warnings()[0], "new runs are refused from 549 kB");
     let forecast = states.marker_forecast(MarkerIncident::MemoryPressure);
     assert_contains!(forecast.detail, "takes about 1.");
 

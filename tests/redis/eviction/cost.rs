@@ -6,6 +6,8 @@ use futures::future::join_all;
 use redquorum::Inspection;
 
 use super::*;
+use crate::quarantine::limited_user;
+use crate::support;
 
 async fn statistic(server: &Server, name: &str) -> u64 {
     server.info("stats", name).await.unwrap().parse().unwrap()
@@ -120,4 +122,43 @@ async fn held_permits_cost_a_waiter_no_commands_and_their_extensions_few_bytes()
         assert!(pttls < PERMITS as u64 / 4, "{policy}: {pttls}");
     }
     assert!(costs[1] <= 5 * costs[0], "{costs:?}");
+}
+
+#[tokio::test]
+async fn s29_a_reader_whose_script_fails_leaves_no_part_of_an_evicted_read_lock() {
+    let server = Server::start_with(&cache("volatile-lru")).await;
+    let redlock = connect(patient(server.builder()).ttl(LONG_TTL)).await;
+    let limited = support::builder().masters([limited_user(&server, "-type").await]);
+    let limited = connect(patient(limited)).await;
+    let mut shares = Vec::new();
+    for _ in 0..8 {
+        shares.push(redlock.lock("a").shared().await.unwrap());
+    }
+    squeeze(&server).await;
+    let error = limited.lock("a").shared().try_once().await.unwrap_err();
+    assert_contains!(error, "read locks need");
+    assert!(!server.ask::<bool>("EXISTS a").await);
+    for share in shares {
+        share.release().await.unwrap();
+    }
+}
+
+/// A waiter that the server kept out of the queue would poll.
+#[tokio::test]
+async fn a_server_over_its_limit_lets_a_waiter_for_an_evicted_lock_join_the_queue() {
+    let server = Server::start_with(&cache("volatile-lru")).await;
+    let builder = patient(server.builder()).ttl(LONG_TTL);
+    let (holder, waiter) = tokio::join!(connect(builder.clone()), connect(builder));
+    let _ticket = holder.lock("a").await.unwrap().detach(LONG_TTL).await;
+    squeeze(&server).await;
+    server.run("CONFIG SET maxmemory 1").await;
+    server.run("CONFIG RESETSTAT").await;
+    // Only a join that was accepted gives the queue a TTL.
+    let joins = eventually("it has joined", async || {
+        server.commandstats("pexpire").await > 0
+    });
+    tokio::select! {
+        _ = waiter.lock("a").wait(Wait::Forever).into_future() => panic!("the wait has ended"),
+        () = joins => {}
+    }
 }

@@ -10,6 +10,7 @@ use crate::support;
 use crate::support::client::until_health;
 use crate::support::kind::DAY;
 use crate::support::shards::{DEFAULTS, Shards};
+use crate::support::wait::until;
 
 /// At one script for each poll, this would take over eight minutes.
 #[tokio::test]
@@ -24,25 +25,42 @@ async fn an_idle_client_goes_on_sweeping_while_there_are_expired_copies() {
     .await;
 }
 
-#[tokio::test]
-async fn a_sweep_reaches_the_ledgers_of_other_slots() {
-    const JOBS: usize = 3_000;
+/// Lets 3 000 markers expire on a sharded server, and waits until an idle client has removed so many
+/// of their ledgers, or all.
+async fn assert_sweeps_slots(removed: usize, limit: Duration) {
     let shards = Shards::start_with(1, 0, &[DEFAULTS, &cache("volatile-lru")].concat()).await;
     let builder = support::builder().masters(shards.urls());
     let redlock = connect(patient(builder).accept_risk(Risk::KeyPrefix)).await;
-    for first in (0..JOBS).step_by(100) {
+    for first in (0..3_000).step_by(100) {
         let jobs = (first..first + 100).map(|number| {
-            let job = redlock.lock(number.to_string()).ttl(Duration::from_secs(5));
-            let job = job.once("a", Duration::from_secs(1)).until_success();
+            let job = redlock.lock(number.to_string());
+            let job = job.once("a", Duration::from_secs(5)).until_success();
             job.run(async |_| Ok::<_, HoldError>(()))
         });
         futures::future::try_join_all(jobs).await.unwrap();
     }
-    // The last ledgers are far apart, and the sweep that finds none pauses until the next poll.
-    eventually("most ledgers are gone", async || {
-        shards.nodes[0].ask::<usize>("DBSIZE").await < JOBS * 2 / 3
-    })
-    .await;
+    redlock.settled().await;
+    let ledgers = async || {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        shards.nodes[0]
+            .ask::<Vec<String>>("KEYS {ledger-*")
+            .await
+            .len()
+    };
+    let left = ledgers().await.saturating_sub(removed);
+    assert!(until(limit, async || ledgers().await <= left).await);
+}
+
+#[tokio::test]
+async fn a_sweep_reaches_the_ledgers_of_other_slots() {
+    assert_sweeps_slots(20, LIMIT).await;
+}
+
+/// The last few ledgers are far apart, and a sweep that finds none pauses until the next poll.
+#[tokio::test]
+#[ignore = "visits all slots"]
+async fn long_no_ledger_of_any_slot_stays() {
+    assert_sweeps_slots(usize::MAX, 60 * LIMIT).await;
 }
 
 async fn until_policy_is_known(redlock: &Redlock, has_ledger: bool) {

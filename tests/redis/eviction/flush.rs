@@ -158,3 +158,16 @@ async fn s13_a_key_that_has_outlived_a_flush_spares_the_first_client_its_quarant
     let cases = [("FLUSHDB", true), ("SWAPDB 1 2", false)];
     futures::future::join_all(cases.map(check)).await;
 }
+
+#[tokio::test]
+async fn s13_a_running_client_tells_new_ones_of_a_swap_with_another_ledger() {
+    let server = Server::start().await;
+    connect(patient(short_quarantine([format!("{}/1", server.url())]))).await;
+    let _running = connect(patient(short_quarantine([server.url()]))).await;
+    server.run("SWAPDB 0 1").await;
+    eventually("the birth shows the loss", async || {
+        let members: Vec<String> = server.ask(&format!("ZRANGE {LEDGER} 0 -1")).await;
+        matches!(&members[..], [birth] if birth.starts_with("emptied:"))
+    })
+    .await;
+}

@@ -159,7 +159,9 @@ impl Status {
                 self.names("fenced locks and elections fail")
                     || self.names("fenced locks, elections and")
             }
-            _ if feature.leaves_key() => self.names("jobs that run once and minimum holds are refused"),
+            _ if feature.leaves_key() => {
+                self.names("jobs that run once and minimum holds are refused")
+            }
             Feature::Run => self.names("`redquorum run` fail"),
             Feature::Lock(Kind::Shared) => self.names("read locks fail"),
             Feature::List => self.names("listing locks fails"),

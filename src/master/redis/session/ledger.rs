@@ -54,7 +54,7 @@ impl Session {
             return Ok(Answer::Yes);
         }
         let cause = format!(
-            "its ledger of locks and markers takes about {}, a quarter of its memory or more, so a new run is \
+            "its ledger of locks and markers takes about {} and is limited to a quarter of its memory for data, so a new run is \
              refused until markers expire: remember runs for less time, give the server more memory, or set \
              its maxmemory-policy to noeviction",
             Size(opened.room.total(size))

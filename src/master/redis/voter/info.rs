@@ -216,8 +216,8 @@ impl Info {
         }
         let policy = self.policy.as_deref().unwrap_or("(hidden)");
         let cause = format!(
-            "its maxmemory-policy {policy} may have evicted the ledger of locks, which recurs whenever the cache \
-             turns over while no client runs (set the policy to volatile-lru or noeviction, or accept the risk `eviction`)"
+            "unless it was flushed, its maxmemory-policy {policy} may have evicted the ledger of locks, which recurs \
+             whenever the cache turns over while no client runs (set the policy to volatile-lru or noeviction, or accept the risk `eviction`)"
         );
         cause.into()
     }

@@ -71,6 +71,7 @@ pub(crate) struct MasterInfo {
     master_index: usize,
     route: Route,
     history: Inherited<History>,
+    ledger_sighting: Inherited<ledger::Sighting>,
     latest_original_primary: Inherited<Option<OriginalPrimary>>,
 }
 
@@ -140,6 +141,7 @@ impl MasterInfo {
             master_index,
             route,
             history: Inherited::default(),
+            ledger_sighting: Inherited::default(),
             latest_original_primary: Inherited::default(),
         };
         master_info.lengthen_default_wait(master_info.overlaps(&Info::default()));
@@ -191,6 +193,7 @@ impl MasterInfo {
         facts.runs_scripts &= !info.is_replica && !info.is_sentinel;
         if lock(&self.history).has_seen_ledger(info.instance_id().as_deref()) {
             facts.past = Past::MayHaveExisted;
+            facts.last_seen = *lock(&self.ledger_sighting);
         }
         // `sync_stamp` adds to `info` meanwhile.
         let found = info.clone();
@@ -201,6 +204,7 @@ impl MasterInfo {
             self.read_proof(connection, &server),
             pause.begin_or_join(connection, &self.eligibility),
         )?;
+        *lock(&self.ledger_sighting) = ledger.sighting(&found);
         ledger.start(connection, &self.eligibility, &info).await?;
         if info.time.is_none() && ledger.loss.is_some() {
             info.time = server_time(connection).await?;
@@ -273,11 +277,15 @@ impl MasterInfo {
                 && self.hazard(&info, &status.ledger) == status.hazard
                 && info.eviction == status.ledger.eviction
         };
-        Ok(info.generation().is_none_or(is_same)
-            && status
-                .ledger
+        let ledger = &status.ledger;
+        let is_unchanged = info.generation().is_none_or(is_same)
+            && ledger
                 .is_unchanged(connection, &self.eligibility, &info)
-                .await?)
+                .await?;
+        if is_unchanged {
+            *lock(&self.ledger_sighting) = ledger.sighting(&info);
+        }
+        Ok(is_unchanged)
     }
 
     /// Retries storing the stamp that dates the server. Returns whether the stamp exists now.

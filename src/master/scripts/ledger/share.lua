@@ -22,9 +22,18 @@ local function restore_shares(own)
     redis.call('ZADD', key, string.format('%.0f', copy.ends), copy.value)
     life = math.max(life, copy.life)
   end
-  -- If the script fails, nobody deletes a partial key, so it must expire soon.
-  redis.call('PEXPIRE', key, string.format('%.0f', is_partial and 100 or life))
+  redis.call('PEXPIRE', key, string.format('%.0f', life))
   return is_partial and 'partial'
+end
+
+-- Runs the script on a partial key, and deletes that key if the script fails.
+local function run_on_partial(script)
+  local is_done, reply = pcall(script)
+  if not is_done then
+    redis.call('DEL', KEYS[1])
+    error(reply, 0)
+  end
+  return reply
 end
 
 -- Runs a script that may change the share of the token ARGV[1] in the read lock KEYS[1], and updates
@@ -36,7 +45,12 @@ local function change_share(script)
   if state == 'taken' then
     return 0
   end
-  local reply = script()
+  local reply
+  if state == 'partial' then
+    reply = run_on_partial(script)
+  else
+    reply = script()
+  end
   local ends = redis.pcall('ZSCORE', KEYS[1], ARGV[1])
   if state == 'partial' then
     redis.call('DEL', KEYS[1])

@@ -13,6 +13,18 @@ local process, arrival, wanted = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
 local count = #KEYS - 2
 local room = {queue = KEYS[count + 1], calls = KEYS[count + 2], keys = {}, free = {}}
 
+-- The copy of a key that was evicted. The server may be out of memory then, and a waiter that it keeps
+-- out of the queue would poll. It allows the ZADD below after this write.
+local has_written = false
+local function copy_of(key)
+  local copy = evicted(key, 1)[1]
+  if copy and not has_written then
+    has_written = true
+    call_typed('ZREM', room.queue, '')
+  end
+  return copy
+end
+
 -- The token of an exclusive lock, and the milliseconds until the key expires.
 local token, left
 
@@ -21,7 +33,7 @@ local function read_lock()
   left = redis.call('PTTL', key)
   -- false: there is no key. nil: it is no string.
   token = left >= 0 and call_typed('GET', key)
-  local copy = left == -2 and evicted(key, 1)[1]
+  local copy = left == -2 and copy_of(key)
   if copy then
     left, token = copy.life, copy.kind == 'x' and copy.value or nil
   end
@@ -47,7 +59,7 @@ local function read_permits()
   for step = 1, count do
     local number = (math.floor(arrival / 2) + step) % count
     room.keys[number] = KEYS[number + 1]
-    copies[number] = not tokens[number + 1] and evicted(KEYS[number + 1], 1)[1]
+    copies[number] = not tokens[number + 1] and copy_of(KEYS[number + 1])
     tokens[number + 1] = copies[number] and copies[number].value or tokens[number + 1]
     table.insert(tokens[number + 1] and held or room.free, number)
   end
@@ -110,7 +122,7 @@ local queued = (wanted == 0 and read_lock or read_permits)() and members(room.qu
 if not queued then
   return false
 end
--- This is the first write, so a server that is out of memory refuses it, as it would the attempt.
+-- As a rule this is the first write, so a server that is out of memory refuses it, as it would the attempt.
 redis.call('ZADD', room.queue, ARGV[2], process)
 redis.call('PEXPIRE', room.queue, QUEUE_TTL)
 if wanted == 0 and left == -2 then

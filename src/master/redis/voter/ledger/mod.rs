@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 pub(super) use self::past::Past;
 use self::room::Room;
 use super::Info;
-use crate::core::{Age, Moment, Quarantine};
+use crate::core::{Age, Moment, Quarantine, Ttl};
 use crate::format::slot::{self, Hashing};
 use crate::format::{key, ledger};
 use crate::master::redis::wire::connection::Connection;
@@ -56,11 +56,21 @@ impl Eviction {
     }
 }
 
+/// The time in a ledger's birth, and a time at which the server still had that ledger. Both are in
+/// microseconds of the server's clock, or 0 if they are unknown.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Sighting {
+    born: u64,
+    seen: u64,
+}
+
 /// What a connection finds out before it opens the ledger.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LedgerFacts {
     pub(crate) runs_scripts: bool,
     pub(super) past: Past,
+    /// What this client has last seen on the same server.
+    pub(super) last_seen: Sighting,
     /// A server that no longer evicts may have evicted the keys of these copies.
     has_copies: bool,
 }
@@ -142,7 +152,7 @@ impl Ledger {
         };
         let begin = || match eligibility.only_looks {
             true => read_start(&opened.key),
-            false => begin(&opened.key, since_loss),
+            false => begin(&opened.key, since_loss, facts.last_seen),
         };
         let most = COPIES_PER_SWEEP * i64::from(!eligibility.only_looks);
         let tidy = || opened.tidy(opened.key.clone(), most);
@@ -165,7 +175,14 @@ impl Ledger {
             opened.awaits_birth = begun.is_err() && !is_impossible(&begun);
             let is_lost = match &opened.birth {
                 Some(birth) => ledger::emptied_at(birth).is_some(),
-                None => begun.is_ok() && since_loss.is_some(),
+                None => since_loss.is_some_and(|age| {
+                    let now = eligibility.clock.now();
+                    let left =
+                        eligibility
+                            .quarantine
+                            .remaining(Ttl::MIN, Age::known(age, now), now);
+                    begun.is_ok() && !left.is_zero()
+                }),
             };
             // A cache that evicts any key loses its ledger whenever no client runs.
             let is_accepted = info.may_have_evicted_ledger() && eligibility.accepts(Risk::Eviction);
@@ -203,6 +220,16 @@ impl Ledger {
             self.sweep_is_due.notify_one();
             self.room.renew_sample();
         }
+    }
+
+    /// This ledger as a sighting, if it was found after `info` was read.
+    pub(super) fn sighting(&self, info: &Info) -> Sighting {
+        let born = self
+            .birth
+            .as_deref()
+            .and_then(|birth| birth.rsplit(':').next()?.parse().ok());
+        let times = born.zip(info.time.map(|time| time.as_micros() as u64));
+        times.map_or_else(Sighting::default, |(born, seen)| Sighting { born, seen })
     }
 
     pub(crate) fn has_ledger_per_slot(&self) -> bool {
@@ -284,7 +311,11 @@ impl Ledger {
             let misses_copies = has_copies(&start) && !self.heeds_copies && !self.refuses_copies;
             return Ok(parse_birth(&start) == self.birth && !misses_copies);
         }
-        let mut facts = self.facts;
+        // Only a handshake replaces a birth, because it has the client's latest sighting.
+        let mut facts = LedgerFacts {
+            last_seen: Sighting::default(),
+            ..self.facts
+        };
         if self.awaits_birth || self.eviction == Eviction::Never {
             facts = facts.read(connection, eligibility).await?;
         }
@@ -328,10 +359,10 @@ impl Ledger {
 
 /// The script that gives the ledger a birth unless it has one. `since_loss` is the least time since
 /// an earlier ledger may have been lost.
-fn begin(key: &[u8], since_loss: Option<Duration>) -> Cmd {
+fn begin(key: &[u8], since_loss: Option<Duration>, last: Sighting) -> Cmd {
     let start = since_loss.map_or(ledger::BEGUN, |_| ledger::EMPTIED);
     let age = since_loss.unwrap_or_default().as_micros() as u64;
-    let arguments = (&BEGIN_LEDGER.text, 1, key, start, age);
+    let arguments = (&BEGIN_LEDGER.text, 1, key, start, age, last.born, last.seen);
     cmd("EVAL").arg(arguments).take()
 }
 

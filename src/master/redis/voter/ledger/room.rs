@@ -1,4 +1,4 @@
-//! Bounds the ledger at a quarter of the server's memory. It can't be evicted, so without a bound it
+//! Bounds the ledger at a quarter of the server's memory for data. It can't be evicted, so without a bound it
 //! would push out the application's cache, and then all writes would fail.
 //!
 //! A script measures the ledger that it uses (`scripts/ledger/size.lua`). Where each slot has a
@@ -17,6 +17,10 @@ use crate::runtime::random;
 /// How many slots a sample has. After as many new runs, the next sample is due.
 const SAMPLED_SLOTS: u64 = 128;
 
+/// About how many bytes a server without data needs, with the library's scripts and the statistics of
+/// their commands. This matters only on a server of a few MB.
+const OWN_MEMORY: u64 = 2_000_000;
+
 /// How much room a server's ledgers have left.
 #[derive(Default)]
 pub(crate) struct Room {
@@ -30,7 +34,9 @@ pub(crate) struct Room {
 
 impl Room {
     pub(super) fn record_memory(&self, info: &Info) {
-        self.limit.store(info.memory.unwrap_or(0) / 4, Relaxed);
+        let memory = info.memory.unwrap_or(0);
+        let for_data = memory - OWN_MEMORY.min(memory / 2);
+        self.limit.store(for_data / 4, Relaxed);
     }
 
     /// The size in bytes from which new runs are refused.
