@@ -33,7 +33,7 @@ pub enum Kind {
     /// Two had one lock, or in the wrong order.
     Exclusion,
     LostUpdates,
-    /// A wait, a release or a process did not end as it should.
+    /// A wait, a release, a process or an application's write did not end as it should.
     Other,
 }
 

@@ -14,6 +14,7 @@
 //! | `log_pipe.rs` | a worker's log, and its faults |
 //! | `worker.rs`, `workload.rs` | a worker process: this program, executed again; what its tasks do |
 //! | `locks.rs`, `hold.rs`, `section.rs` | the locks that a task wants and has; how they are told; what is done under them |
+//! | `application.rs` | a cache and jobs on the masters that evict |
 //! | `history.rs`, `checker.rs` | what happened; who had which lock when: the checker |
 //! | `summary.rs`, `timeline.rs` | what is printed; what is drawn |
 //! | `broken_rule.rs` | the rules that can be switched off |
@@ -24,6 +25,9 @@
 //! connections fail, and workers are killed or paused past their leases. At most two masters lack a
 //! vote at once, except when all restart together. The printed seed fixes the choices, but not the
 //! machine's timing.
+//!
+//! Three masters have little memory, and evict keys. An application keeps them full with its cache,
+//! and keeps requesting new jobs. A run fails if one of its writes is refused for lack of memory.
 //!
 //! Each worker logs to its standard error, with an ordinary subscriber. That log stalls, or fails
 //! like a full disk. A run begins with both faults, unless it has `--healthy-logs`.
@@ -40,6 +44,7 @@
 
 #![allow(unreachable_pub)]
 
+mod application;
 mod broken_rule;
 mod checker;
 mod clock;

@@ -25,12 +25,20 @@ return 1";
 /// How long the master may take for what needs no fault.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// Only [`Master::evict`] makes a master reach its limit.
-const MAXMEMORY: &str = "500mb";
+/// The limit of a master that evicts. A server needs about a third of it for itself and its
+/// connections.
+const MAXMEMORY: &str = "6mb";
+
+/// A server evicts for a limited time before each command, but at least 16 keys.
+const SQUEEZING_COMMANDS: usize = 32;
 
 pub enum Master {
     /// A child process, behind a proxy.
-    Process { server: Mutex<Server>, proxy: Proxy },
+    Process {
+        server: Mutex<Server>,
+        proxy: Proxy,
+        evicts: bool,
+    },
     /// A container of `docker-compose.yml`.
     Container { name: String, url: String },
 }
@@ -51,13 +59,17 @@ pub enum Cut {
 
 impl Master {
     pub async fn process(evicts: bool) -> Self {
-        let policy = if evicts { "volatile-lru" } else { "noeviction" };
-        let arguments = ["--maxmemory", MAXMEMORY, "--maxmemory-policy", policy];
+        let (limit, policy) = match evicts {
+            true => (MAXMEMORY, "volatile-lru"),
+            false => ("500mb", "noeviction"),
+        };
+        let arguments = ["--maxmemory", limit, "--maxmemory-policy", policy];
         let server = Server::start_with(&arguments).await;
         let proxy = Proxy::in_front_of(server.addr()).await;
         Self::Process {
             server: Mutex::new(server),
             proxy,
+            evicts,
         }
     }
 
@@ -67,6 +79,10 @@ impl Master {
             Self::Process { proxy, .. } => proxy.url(),
             Self::Container { url, .. } => url.clone(),
         }
+    }
+
+    pub fn evicts(&self) -> bool {
+        matches!(self, Self::Process { evicts: true, .. })
     }
 
     pub fn is_container(&self) -> bool {
@@ -155,17 +171,24 @@ impl Master {
         self.ask(&redis::cmd("FLUSHALL")).await;
     }
 
-    /// Makes it full for one moment; says whether it has evicted a key. No client's command comes
+    /// Makes it evict all that it can; says whether it has evicted a key. No client's command comes
     /// between those of the pipeline, so none is refused for lack of memory.
     pub async fn evict(&self) -> bool {
-        let Self::Process { server, .. } = self else {
+        let Self::Process {
+            server,
+            evicts: true,
+            ..
+        } = self
+        else {
             return false;
         };
         let server = server.lock().await;
         let before = server.info("stats", "evicted_keys").await;
         let mut squeeze = redis::pipe();
         squeeze.cmd("CONFIG").arg(("SET", "maxmemory", 1));
-        squeeze.cmd("PING").cmd("PING");
+        for _ in 0..SQUEEZING_COMMANDS {
+            squeeze.cmd("PING");
+        }
         squeeze.cmd("CONFIG").arg(("SET", "maxmemory", MAXMEMORY));
         let connection = server.client().get_multiplexed_async_connection().await;
         let mut connection = connection.expect("no other fault is on");

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::PREFIX;
+use crate::application::{Application, Tally};
 use crate::clock;
 use crate::fault::Faults;
 use crate::history::{History, Kind};
@@ -30,7 +31,7 @@ const MASTERS: usize = 5;
 /// How long a worker may take to have its first lock: masters must be old enough for it.
 const BEGINNING: Duration = Duration::from_secs(30);
 
-/// How often it is looked whether updates were lost.
+/// How often it is looked whether updates were lost, or the application's writes refused.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// How long the workers go on when the faults have ended: each resource must be granted again.
@@ -53,9 +54,11 @@ pub struct Outcome {
     /// From the end of the faults to when each resource had been granted anew.
     pub recovery: Option<Duration>,
     pub grants_in_length: usize,
+    pub application: Tally,
 }
 
 struct Stage {
+    application: Application,
     masters: Vec<Arc<Master>>,
     plain: Server,
     pool: Arc<WorkerPool>,
@@ -80,7 +83,9 @@ pub async fn run(options: &Options) -> Outcome {
         stage.end(options).await;
     }
     let lost_updates = stage.look_for_lost_updates(options).await;
+    let application = stage.look_at_application();
     Outcome {
+        application,
         length: clock::between(began, peace),
         history: stage.history,
         faulted,
@@ -110,6 +115,7 @@ impl Stage {
         };
         let pool = WorkerPool::start(job, options.workers, sender);
         Self {
+            application: Application::start(&masters).await,
             masters,
             plain,
             pool: Arc::new(pool),
@@ -150,6 +156,7 @@ impl Stage {
             self.hear_until(length, |history| !history.violations.is_empty())
                 .await;
             self.look_for_lost_updates(options).await;
+            self.look_at_application();
         }
         over.send_replace(true);
         while !raging.is_finished() {
@@ -243,6 +250,16 @@ impl Stage {
                 .violated(Kind::LostUpdates, format!("{lost} updates are lost"));
         }
         lost
+    }
+
+    fn look_at_application(&mut self) -> Tally {
+        let tally = self.application.tally();
+        if let Some(failure) = &tally.failure
+            && !self.is_spoilt()
+        {
+            self.history.violated(Kind::Other, failure);
+        }
+        tally
     }
 
     async fn lost_updates(&self, resources: usize) -> u64 {

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use crate::application::Tally;
 use crate::history::Kind;
 use crate::options::Options;
 use crate::protocol::Write;
@@ -66,6 +67,16 @@ pub fn print(options: &Options, outcome: &Outcome) {
             "workers held {} locks when they were killed",
             counts.held_by_the_killed
         ),
+    );
+    let Tally {
+        writes,
+        jobs,
+        refused_jobs,
+        ..
+    } = outcome.application;
+    line(
+        "cache",
+        format!("{writes} writes; {jobs} jobs ran, {refused_jobs} met a full ledger"),
     );
     line("waits", format!("the longest {:.2?}", counts.longest_wait));
     if let Some(recovery) = outcome.recovery {

@@ -9,12 +9,14 @@ use redquorum::core::is_helper_key;
 use super::clock::{ms, now};
 use super::network::{Flaw, Health, Packet, Payload};
 use super::sentinel;
+use super::server::ledger::LEDGER;
 use super::server::resp::{self, Reply};
 use super::server::sorted_set::SortedSet;
-use super::server::store::{Entry, LEDGER, Value};
+use super::server::store::{Entry, Value};
 use super::server::thread::ServerThread;
 use super::server::{Call, DAY, Next, Policy, Server};
 use super::world::World;
+use crate::workload::application;
 use crate::workload::job::is_marker;
 use crate::workload::setting::{ENDPOINT_OVERLAP, Planted, Setting};
 
@@ -116,6 +118,7 @@ impl Master {
             self.work(world);
         }
         self.work(world);
+        application::tick(world, self);
         if now().subsec_millis().is_multiple_of(CYCLE)
             && world.network().master(self.index) == Health::Up
         {
@@ -455,7 +458,9 @@ impl Master {
     pub(crate) fn token(&self, key: &str) -> Option<String> {
         let server = self.server.borrow();
         let time = self.clock(now());
-        let tokens = server.store.get(key.as_bytes(), time)?.tokens(time);
+        let mut present = server.store.present(time);
+        let (_, entry) = present.find(|(name, _)| *name == key.as_bytes())?;
+        let tokens = entry.tokens(time);
         Some(String::from_utf8_lossy(tokens.first()?).into_owned())
     }
 
@@ -479,11 +484,11 @@ impl Master {
         ENDPOINT_OVERLAP * u32::from(self.server.borrow().replication.previous.is_some())
     }
 
-    /// The keys of locks that live, with their values.
+    /// The keys of locks that live, if only in the ledger, with their values.
     pub(crate) fn keys(&self) -> Vec<String> {
         let now = self.clock(now());
         let server = self.server.borrow();
-        let living = server.store.living(now);
+        let living = server.store.present(now);
         let living = living.filter(|(key, _)| !is_helper_key(key) && !is_marker(key));
         living
             .map(|(key, entry)| {

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
 use crate::engine::server::resp::Reply;
-use crate::engine::server::{Call, Options, Server, text};
+use crate::engine::server::{Call, Options, Policy, Server, text};
 
 /// A script that is made of these files, as `src/master/redis/wire/script.rs` has it.
 macro_rules! script {
@@ -106,6 +106,57 @@ fn the_simulated_server_does_what_a_real_one_does() {
     compared.expect("they do the same");
 }
 
+/// Each server is over a limit of one byte, whatever it evicts.
+#[test]
+fn the_simulated_server_evicts_and_refuses_what_a_full_real_one_does() {
+    let after = |first| format!("redis.call({first}) return redis.call('ZADD', 'set', '0', 'b')");
+    let commands = [
+        &["GET", "expiring"][..],
+        &["GET", "lasting"],
+        &["SET", "r0", "value"],
+        &["ZADD", "set", "0", "a"],
+        &["HINCRBY", "counter", "field", "1"],
+        &["EVAL", &after("'GET', 'r0'"), "0"],
+        &["EVAL", &after("'ZREM', 'set', ''"), "0"],
+        &["ZADD", "set", "0", "c"],
+        &["ZCARD", "set"],
+        &["PEXPIRE", "lasting", "600000"],
+        &["GET", "lasting"],
+        &["DEL", "set"],
+    ]
+    .map(words);
+    let policies = [
+        (Policy::NoEviction, "noeviction"),
+        (Policy::Volatile, "volatile-lru"),
+        (Policy::AllKeys, "allkeys-lru"),
+    ];
+    let step = |words| Step {
+        connection: CONNECTIONS - 1,
+        words,
+        then_waits: false,
+    };
+    Runtime::new().expect("a runtime").block_on(async {
+        for (policy, name) in policies {
+            let real = server::Server::start_with(&["--maxmemory-policy", name]).await;
+            let mut pair = Pair::new(&real).await;
+            let expiring = words(&["SET", "expiring", "value", "PX", "600000"]);
+            pair.both(&step(expiring)).await;
+            pair.both(&step(words(&["SET", "lasting", "value"]))).await;
+            pair.simulated.options.max_memory = Some(1);
+            pair.simulated.options.policy = policy;
+            // The simulated server needs no memory of its own, so it would fit once it is empty.
+            pair.simulated.is_out_of_memory = policy == Policy::AllKeys;
+            real.run("CONFIG SET maxmemory 1").await;
+            for words in &commands {
+                let (real, simulated) = pair.both(&step(words.clone())).await;
+                let is_alike = alike(words, &real, &simulated, Duration::ZERO);
+                let replies = [real, simulated].map(|reply| text(&reply));
+                assert!(is_alike, "{name}, {words:?}: {replies:?}");
+            }
+        }
+    });
+}
+
 fn step() -> impl Strategy<Value = Step> {
     let connection = 0..CONNECTIONS;
     (connection, command()).prop_map(|(connection, (words, then_waits))| Step {
@@ -172,6 +223,12 @@ fn plain() -> impl Strategy<Value = Vec<String>> {
         key().prop_map(|key| words(&["PEXPIRE", key, "-1"])),
         key().prop_map(|key| words(&["PTTL", key])),
         key().prop_map(|key| words(&["TYPE", key])),
+        key().prop_map(|key| words(&["PERSIST", key])),
+        (0..5_u8).prop_map(|name| words(&["ZADD", "set", "0", &name.to_string()])),
+        Just(words(&["ZCARD", "set"])),
+        (-4..4_i8, -4..4_i8).prop_map(|(first, last)| {
+            words(&["ZRANGE", "set", &first.to_string(), &last.to_string()])
+        }),
         Just(words(&["PING"])),
         Just(words(&["SCAN", "0", "COUNT", "1000", "MATCH", "count*"])),
         (1..9_u8).prop_map(|step| words(&["HINCRBY", "counter", "field", &step.to_string()])),

@@ -1,5 +1,6 @@
 //! What the random clients do, and the settings that a seed draws.
 
+pub(crate) mod application;
 mod cancellation;
 pub(crate) mod client;
 pub(crate) mod contention;

@@ -50,6 +50,10 @@ pub(crate) struct Setting {
     pub(crate) policy: Policy,
     /// The masters evict before one command in so many, or never if this is 0.
     pub(crate) evicts_once_in: u32,
+    /// Of each master, in bytes.
+    pub(crate) max_memory: Option<usize>,
+    /// An [application](super::application) keeps the masters full.
+    pub(crate) has_application: bool,
     pub(crate) durable: Vec<bool>,
     pub(crate) skews: Vec<Skew>,
     /// If there is one, all `masters` are the servers and sentinels of a single master that fails
@@ -182,6 +186,8 @@ impl Setting {
             no_kill: dice.chance(10),
             policy: Policy::NoEviction,
             evicts_once_in: 0,
+            max_memory: None,
+            has_application: false,
             old: dice.chance(10)
                 || matches!(
                     planted,
@@ -294,11 +300,14 @@ impl Setting {
         self.timeout(DEFAULT_TTL)
     }
 
-    /// The same on masters that keep evicting all keys with a TTL.
+    /// The same on masters that an application keeps full, and that keep evicting all locks and
+    /// markers. A quarter of their memory has room for the markers of any seed.
     pub(crate) fn with_eviction(self) -> Self {
         Self {
             policy: [Policy::Volatile, Policy::Hidden][self.seed as usize / 3 % 2],
             evicts_once_in: [4, 16, 64][self.seed as usize % 3],
+            max_memory: Some(256 << 10),
+            has_application: true,
             // The ledger needs `PTTL`.
             old: false,
             ..self
@@ -314,6 +323,7 @@ impl Setting {
             needs_replica: self.group.as_ref().is_some_and(|plan| plan.needs_replica),
             facade: None,
             policy: self.policy,
+            max_memory: self.max_memory,
             evicts_once_in: self.evicts_once_in,
             denies_eviction: self.planted == Planted::DeniedEviction,
             no_tracking: false,

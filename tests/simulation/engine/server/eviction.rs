@@ -1,6 +1,7 @@
 //! Eviction, and `FLUSHDB`.
 
 use super::Server;
+use super::memory::Cache;
 use super::store::Entry;
 
 /// The `maxmemory-policy`.
@@ -21,22 +22,42 @@ pub(super) struct Statistics {
     flushes: usize,
 }
 
+impl Policy {
+    pub(super) fn may_evict(self, entry: &Entry) -> bool {
+        match self {
+            Self::NoEviction => false,
+            Self::Volatile | Self::Hidden => entry.expires.is_some(),
+            Self::AllKeys => true,
+        }
+    }
+}
+
+pub(super) fn is_queue(key: &[u8]) -> bool {
+    key.ends_with(b":queue") || key.ends_with(b":queue:since")
+}
+
 impl Server {
     /// Evicts all keys that the policy allows, and for which `is_chosen` is true.
     pub(crate) fn evict(&mut self, now: u64, is_chosen: impl Fn(&[u8]) -> bool) {
         let policy = self.options.policy;
-        let is_allowed = |entry: &Entry| match policy {
-            Policy::NoEviction => false,
-            Policy::Volatile | Policy::Hidden => entry.expires.is_some(),
-            Policy::AllKeys => true,
-        };
         let living = self.store.living(now);
-        let chosen = living.filter(|(key, entry)| is_allowed(entry) && is_chosen(key));
+        let chosen = living.filter(|(key, entry)| policy.may_evict(entry) && is_chosen(key));
         for key in Vec::from_iter(chosen.map(|(key, _)| key.clone())) {
-            self.store.evict(&key);
-            self.statistics.evicted_keys += 1;
-            self.changed(&key, None);
+            self.evict_key(&key);
         }
+    }
+
+    pub(super) fn evict_key(&mut self, key: &[u8]) {
+        self.store.evict(key);
+        self.statistics.evicted_keys += 1;
+        self.changed(key, None);
+    }
+
+    /// Says whether there was one.
+    pub(super) fn evict_cache_entry(&mut self) -> bool {
+        let is_evicted = self.memory.cache.remove_oldest();
+        self.statistics.evicted_keys += usize::from(is_evicted);
+        is_evicted
     }
 
     /// Queues are spared, because their loss may change the order of waiters (S19).
@@ -45,9 +66,7 @@ impl Server {
         // A hash, so that the evictions fall between any two commands of a repeated sequence.
         let draw = self.statistics.commands.wrapping_mul(0x9e37_79b9) >> 16;
         if draw.checked_rem(self.options.evicts_once_in) == Some(0) {
-            self.evict(now, |key| {
-                !key.ends_with(b":queue") && !key.ends_with(b":queue:since")
-            });
+            self.evict(now, |key| !is_queue(key));
         }
     }
 
@@ -55,6 +74,7 @@ impl Server {
     pub(crate) fn flush(&mut self, has_locks: bool) {
         if has_locks {
             self.store.clear();
+            self.memory.cache = Cache::default();
         }
         self.statistics.flushes += 1;
         self.readers.clear();

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::iter;
-use std::ops::RangeInclusive;
+use std::ops::{Bound, RangeInclusive};
 
+use super::replication::WRITES;
 use super::resp::Reply;
 use super::sorted_set::SortedSet;
 use super::store::{Entry, Value};
@@ -19,6 +20,7 @@ impl Server {
         if let Some(refusal) = self.refusal(&command) {
             return refusal;
         }
+        self.memory.has_written |= WRITES.contains(&&*command);
         match (&*command, args) {
             ("PTTL", _) | ("PEXPIRE", [_, _, _]) if call.cannot_compare_ttls => {
                 Reply::error("ERR The user executing the script can't run this command")
@@ -53,6 +55,7 @@ impl Server {
                 Some(time) => self.expire_at(call, key, time),
                 None => not_a_number(),
             },
+            ("PERSIST", [key]) => self.persist(call, key),
             ("STRLEN", [key]) => match self.get(call, key) {
                 Reply::Bulk(text) => Reply::Int(text.len() as i64),
                 Reply::Nil => Reply::Int(0),
@@ -75,9 +78,11 @@ impl Server {
                 let words = [seconds, micros].map(|number| Reply::bulk(&number.to_string()));
                 Reply::Array(words.into())
             }
-            ("ZADD" | "ZREM" | "ZSCORE" | "ZRANGE" | "ZRANGEBYSCORE" | "ZREMRANGEBYSCORE", _) => {
-                self.of_set(call, words).unwrap_or_else(|error| error)
-            }
+            (
+                "ZADD" | "ZREM" | "ZSCORE" | "ZCARD" | "ZRANGE" | "ZRANGEBYSCORE"
+                | "ZREMRANGEBYSCORE",
+                _,
+            ) => self.of_set(call, words).unwrap_or_else(|error| error),
             ("HGETALL", [key]) => match self.read(call, key) {
                 None => Reply::Array(Vec::new()),
                 Some(Value::Hash(fields)) => {
@@ -180,16 +185,14 @@ impl Server {
                 limit @ ..,
             ] => {
                 let most = limit.last().and_then(|most| number(most));
-                let (is_inclusive, start) = (words[2][0] == b'[', &words[2][1..]);
+                let start = match words[2] {
+                    [b'[', start @ ..] => Bound::Included(start),
+                    start => Bound::Excluded(&start[1..]),
+                };
                 let set = self.read_set(call, key)?;
-                let all = set.in_order();
-                let within = all.iter().filter(|(member, _)| {
-                    (*member > start || is_inclusive && *member == start) && *member < end
-                });
-                members(
-                    within.take(most.map_or(usize::MAX, |most| most as usize)),
-                    &[],
-                )
+                let within = set.by_name(start).take_while(|(member, _)| *member < end);
+                let most = most.map_or(usize::MAX, |most| most as usize);
+                members(&Vec::from_iter(within.take(most)), &[])
             }
             [b"ZREMRANGEBYSCORE", key, least, most] => {
                 let range = scores(least, most)?;
@@ -199,17 +202,20 @@ impl Server {
                 Some(score) => Reply::bulk(&score.to_string()),
                 None => Reply::Nil,
             },
-            [b"ZRANGE", key, b"0", last, with_scores @ ..] => {
-                let last = number(last).ok_or_else(not_a_number)?;
-                let count = usize::try_from(last).map_or(usize::MAX, |last| last + 1);
+            [b"ZCARD", key] => Reply::Int(self.read_set(call, key)?.len() as i64),
+            [b"ZRANGE", key, first, last, with_scores @ ..]
+                if with_scores.iter().all(|word| word == b"WITHSCORES") =>
+            {
+                let (first, last) = number(first).zip(number(last)).ok_or_else(not_a_number)?;
+                let set = self.read_set(call, key)?;
+                // A negative rank counts from the end.
+                let rank = |rank: i64| rank + if rank < 0 { set.len() as i64 } else { 0 };
+                let (start, end) = (rank(first).max(0), (rank(last) + 1).max(0));
+                let all = set.in_order();
                 members(
-                    self.read_set(call, key)?.in_order().iter().take(count),
+                    all.iter().take(end as usize).skip(start as usize),
                     with_scores,
                 )
-            }
-            [b"ZRANGE", key, b"-1", b"-1", with_scores @ ..] => {
-                let set = self.read_set(call, key)?;
-                members(set.in_order().last(), with_scores)
             }
             [b"ZRANGEBYSCORE", key, least, most, with_scores @ ..] => {
                 let range = scores(least, most)?;
@@ -310,6 +316,18 @@ impl Server {
             let expires = Some(time as u64);
             self.store.set(key, Entry { expires, ..entry });
         }
+        self.changed(key, Some(call.client));
+        Reply::Int(1)
+    }
+
+    fn persist(&mut self, call: Call, key: &[u8]) -> Reply {
+        self.expire_key(key, call);
+        let entry = self.store.get(key, call.now);
+        let Some(mut entry) = entry.filter(|entry| entry.expires.is_some()).cloned() else {
+            return Reply::Int(0);
+        };
+        entry.expires = None;
+        self.store.set(key, entry);
         self.changed(key, Some(call.client));
         Reply::Int(1)
     }

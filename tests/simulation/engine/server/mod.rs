@@ -3,7 +3,9 @@
 
 mod eviction;
 mod keys;
+pub(crate) mod ledger;
 mod lua;
+mod memory;
 mod replication;
 pub(crate) mod resp;
 pub(crate) mod sorted_set;
@@ -14,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use self::eviction::Policy;
 use self::eviction::Statistics;
+use self::memory::Memory;
 use self::replication::Replication;
 use self::resp::{Reply, invalidation, message};
 use self::store::Store;
@@ -36,12 +39,13 @@ pub(crate) struct Server {
     pub(crate) started: u64,
     /// It answers, but refuses all commands that need its data.
     pub(crate) is_loading: bool,
-    /// It refuses the commands that need more memory.
+    /// It refuses the commands that need more memory, whatever it uses.
     pub(crate) is_out_of_memory: bool,
     pub(crate) refuses_logins: bool,
     /// The connections of other applications, which only `INFO` shows.
     pub(crate) other_connections: usize,
     statistics: Statistics,
+    memory: Memory,
     /// What it tells its clients by itself.
     pub(crate) pushes: Vec<(i64, Vec<u8>)>,
     /// The clients that were killed by others.
@@ -63,7 +67,9 @@ pub(crate) struct Options {
     pub(crate) needs_replica: bool,
     pub(crate) facade: Option<Facade>,
     pub(crate) policy: Policy,
-    /// It evicts before one command in so many, or never if this is 0.
+    /// `maxmemory`, in bytes. `INFO` hides it together with the policy.
+    pub(crate) max_memory: Option<usize>,
+    /// Whatever it uses, it evicts before one command in so many, or never if this is 0.
     pub(crate) evicts_once_in: u32,
     /// A planted fault: it reports `noeviction`, whatever its policy.
     pub(crate) denies_eviction: bool,
@@ -150,6 +156,7 @@ impl Server {
             refuses_logins: false,
             other_connections: 0,
             statistics: Statistics::default(),
+            memory: Memory::default(),
             pushes: Vec::new(),
             killed: Vec::new(),
         }
@@ -205,6 +212,7 @@ impl Server {
         };
         let name = text(name).to_ascii_uppercase();
         self.evict_now_and_then(call.now);
+        self.make_room();
         let reply = self.of_client(call, &name, args, words);
         // `CLIENT CACHING` applies to the next command alone.
         if name != "CLIENT"
@@ -281,6 +289,7 @@ impl Server {
 
     /// A key that is over is removed when somebody asks for it, as if he had done it.
     fn expire_key(&mut self, key: &[u8], call: Call) {
+        self.store.touch(key);
         if self.store.expire(key, call.now) {
             self.changed(key, Some(call.client));
         }
@@ -332,7 +341,11 @@ impl Server {
             cannot_compare_ttls: self.options.old && source.contains("'GT'"),
             ..call
         };
-        lua::run(self, call, source, &rest[..keys], &rest[keys..])
+        let (keys, args) = rest.split_at(keys);
+        self.store.begin_script(keys);
+        let reply = lua::run(self, call, source, keys, args);
+        self.store.end_script(args, call.now);
+        reply
     }
 
     fn script(&mut self, sub: &str, args: &[Vec<u8>]) -> Reply {
@@ -435,13 +448,14 @@ impl Server {
             "# Server\r\nredis_version:7.0.15\r\nrun_id:{run_id}\r\n\
              server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\r\n\
              # Clients\r\nconnected_clients:{}\r\n\r\n\
-             # Memory\r\n{}\r\n\
+             # Memory\r\n{}{}\r\n\
              # Persistence\r\nloading:{}\r\naof_enabled:{}\r\n\r\n\
              # Replication\r\n{}",
             (now - self.replication.hidden_lead) * 1000,
             // Both are whole seconds of its clock.
             now / 1000 - started / 1000,
             self.clients.len() + self.other_connections,
+            self.memory_info(),
             self.eviction_info(),
             u8::from(self.is_loading),
             u8::from(self.options.durable),

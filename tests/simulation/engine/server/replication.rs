@@ -11,11 +11,12 @@ use crate::engine::clock::now;
 /// For how long a primary lists a replica from which it hears nothing.
 const REPL_TIMEOUT: Duration = Duration::from_secs(60);
 
-const WRITES: [&str; 8] = [
+pub(super) const WRITES: [&str; 9] = [
     "SET",
     "DEL",
     "PEXPIRE",
     "PEXPIREAT",
+    "PERSIST",
     "HINCRBY",
     "ZADD",
     "ZREM",
@@ -87,7 +88,7 @@ impl Server {
     /// Takes a primary's keys in place of its own, and notifies the clients that track those that
     /// change.
     pub(crate) fn replace_keys(&mut self, mut keys: BTreeMap<Vec<u8>, Entry>, now: u64) {
-        let own = self.store.living(now).map(|(key, _)| key.clone());
+        let own = self.store.present(now).map(|(key, _)| key.clone());
         for key in own
             .filter(|key| !keys.contains_key(key))
             .collect::<Vec<_>>()
@@ -108,10 +109,8 @@ impl Server {
             "READONLY You can't write against a read only replica."
         } else if self.options.needs_replica && self.replication.replicas == 0 {
             "NOREPLICAS Not enough good replicas to write."
-        } else if self.is_out_of_memory && ["SET", "HINCRBY", "ZADD"].contains(&command) {
-            "OOM command not allowed when used memory > 'maxmemory'."
         } else {
-            return None;
+            return self.memory_refusal(command);
         };
         WRITES.contains(&command).then(|| Reply::error(error))
     }

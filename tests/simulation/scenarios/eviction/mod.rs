@@ -1,5 +1,8 @@
 //! Masters that evict keys lose nothing (S29), and a flush counts as a restart (S13, S20).
 
+mod bound;
+mod readers;
+
 use std::time::Duration;
 
 use redquorum::{Outcome, Wait};
