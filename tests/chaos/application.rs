@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use redis::RedisResult;
-use redquorum::{HoldError, Outcome, Redlock};
+use redquorum::{Fault, HoldError, LockError, Outcome, Redlock, Risk};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -20,9 +20,11 @@ const TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 const ENTRY: usize = 60_000;
 const BETWEEN_WRITES: Duration = Duration::from_millis(25);
 
-/// With names this long, the copies of a hundred markers fill a master.
-const NAME: usize = 24_000;
+/// With names this long, the copies of 250 markers fill a master.
+const NAME: usize = 8_000;
+const TASKS_WITH_JOBS: usize = 4;
 const BETWEEN_JOBS: Duration = Duration::from_millis(10);
+const AFTER_REFUSAL: Duration = Duration::from_millis(250);
 
 /// A write that takes longer has met a fault.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -33,7 +35,7 @@ pub struct Tally {
     pub jobs: usize,
     /// The jobs that were refused because ledgers were full.
     pub refused_jobs: usize,
-    /// The first write that was refused for lack of memory.
+    /// The first write that was refused for lack of memory, or job that could never run.
     pub failure: Option<String>,
 }
 
@@ -57,7 +59,9 @@ impl Application {
             let builder = Redlock::builder().masters(urls);
             let redlock = builder.max_ttl(MAX_TTL).ttl(MAX_TTL).build();
             let redlock = redlock.expect("a sound configuration");
-            tasks.spawn(keep_running_jobs(redlock, tally.clone()));
+            for task in 0..TASKS_WITH_JOBS {
+                tasks.spawn(keep_running_jobs(task, redlock.clone(), tally.clone()));
+            }
         }
         Self { tasks, tally }
     }
@@ -101,17 +105,31 @@ async fn keep_writing(number: usize, url: String, tally: Arc<Mutex<Tally>>) {
     }
 }
 
-async fn keep_running_jobs(redlock: Redlock, tally: Arc<Mutex<Tally>>) {
+async fn keep_running_jobs(task: usize, redlock: Redlock, tally: Arc<Mutex<Tally>>) {
     for number in 0_u64.. {
         let name = format!("{number:0NAME$}");
-        let job = redlock.lock(format!("job:{number}")).once(name, TTL);
+        let job = redlock.lock(format!("job:{task}:{number}")).once(name, TTL);
+        let mut pause = AFTER_REFUSAL;
         match job.wait(Duration::ZERO).run(async |_| Ok(())).await {
-            Ok(Outcome::Ran(())) => tally.lock().unwrap().jobs += 1,
-            Err(HoldError::Lock(error)) if error.is_permanent() => {
+            Ok(Outcome::Ran(())) => {
+                tally.lock().unwrap().jobs += 1;
+                pause = BETWEEN_JOBS;
+            }
+            Err(HoldError::Lock(error)) if has_met_full_ledger(&error) => {
                 tally.lock().unwrap().refused_jobs += 1;
+            }
+            Err(HoldError::Lock(error)) if error.is_permanent() => {
+                let failure = format!("the application's job is refused: {error}");
+                tally.lock().unwrap().failure.get_or_insert(failure);
             }
             _ => {}
         }
-        sleep(BETWEEN_JOBS).await;
+        sleep(pause).await;
     }
+}
+
+fn has_met_full_ledger(error: &LockError) -> bool {
+    let masters = error.report().into_iter().flat_map(|all| all.masters());
+    let mut faults = masters.filter_map(|master| master.fault.as_ref());
+    faults.any(|fault| matches!(fault, Fault::Unsafe { risk, .. } if *risk == Risk::Eviction))
 }

@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The limit of a master that evicts. A server needs about a third of it for itself and its
 /// connections.
-const MAXMEMORY: &str = "6mb";
+const MAXMEMORY: &str = "5mb";
 
 /// A server evicts for a limited time before each command, but at least 16 keys.
 const SQUEEZING_COMMANDS: usize = 32;

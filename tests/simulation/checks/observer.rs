@@ -10,6 +10,7 @@ use crate::engine::clock::{ms, now};
 use crate::engine::faults::Event;
 use crate::engine::log::Exchange;
 use crate::engine::network::{Packet, Set};
+use crate::engine::server::ledger::LEDGER;
 use crate::engine::server::resp::Reply;
 use crate::engine::world::World;
 use crate::workload::job::is_marker;
@@ -22,6 +23,9 @@ const KEPT: &[u8] = b"-kept";
 
 /// Whoever was told of a change, and asks within this time, was woken by it.
 const WOKEN: Duration = ms(20);
+
+/// How many arguments `ledger/base.lua` takes from the end.
+const LEDGER_ARGUMENTS: usize = 3;
 
 /// What was seen of the commands.
 #[derive(Default)]
@@ -272,15 +276,15 @@ type Words = Vec<Vec<u8>>;
 fn without_ledger(mut words: Words) -> Words {
     let script = words.get(1).filter(|_| words[0] == b"EVAL");
     let script = script.map_or(Cow::Borrowed(""), |script| String::from_utf8_lossy(script));
-    let is_set = script.contains("local reply = redis.call('SET', KEYS[1], ARGV[1], 'NX'");
-    let is_get = script.ends_with("return value");
-    if script.ends_with("return birth") || script.contains("'ZADD', ledger, 'XX'") {
+    let is_set = script.contains("is_taken and redis.call('SET', KEYS[1], ARGV[1], 'NX'");
+    let is_get = script.contains("local function get()");
+    if !script.is_empty() && words.get(3).is_some_and(|key| key == LEDGER) {
         return vec![b"LEDGER".to_vec(), words.swap_remove(3)];
-    } else if !script.starts_with("local ledger") {
+    } else if !script.contains("local ledger,") {
         return words;
     }
     let keys: usize = String::from_utf8_lossy(&words[2]).parse().unwrap();
-    words.pop();
+    words.truncate(words.len() - LEDGER_ARGUMENTS);
     words.remove(2 + keys);
     words[2] = (keys - 1).to_string().into();
     let word = |text: &str| text.as_bytes().to_vec();

@@ -6,7 +6,7 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
-use redquorum::{Builder, Redlock, Retry, ShutdownError};
+use redquorum::{Builder, Redlock, Retry, Risk, ShutdownError};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
 
@@ -52,6 +52,9 @@ pub(crate) fn builder(world: &World, client: usize) -> Builder {
     }
     if !setting.min_validity.is_zero() {
         builder = builder.min_validity(setting.min_validity);
+    }
+    if setting.accepts_eviction {
+        builder = builder.accept_risk(Risk::Eviction);
     }
     match setting.planted {
         Planted::NoQuarantine => builder.restart_quarantine(false),

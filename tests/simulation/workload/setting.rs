@@ -54,6 +54,8 @@ pub(crate) struct Setting {
     pub(crate) max_memory: Option<usize>,
     /// An [application](super::application) keeps the masters full.
     pub(crate) has_application: bool,
+    /// Clients accept `Risk::Eviction`.
+    pub(crate) accepts_eviction: bool,
     pub(crate) durable: Vec<bool>,
     pub(crate) skews: Vec<Skew>,
     /// If there is one, all `masters` are the servers and sentinels of a single master that fails
@@ -188,6 +190,7 @@ impl Setting {
             evicts_once_in: 0,
             max_memory: None,
             has_application: false,
+            accepts_eviction: false,
             old: dice.chance(10)
                 || matches!(
                     planted,

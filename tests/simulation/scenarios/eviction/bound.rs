@@ -8,12 +8,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use redquorum::{Fault, HoldError, LockError, Outcome, Redlock, Risk};
-use tokio::sync::oneshot::{self, Receiver};
+use tokio::sync::oneshot::Receiver;
 
 use crate::engine::clock::{ms, now};
 use crate::engine::harness::{BEGIN, Simulation, setting};
 use crate::engine::server::Policy;
-use crate::workload::client;
 use crate::workload::setting::Setting;
 
 const SMALL: usize = 64 << 10;
@@ -31,19 +30,29 @@ struct Caches {
     jobs: Jobs,
     /// Each task is a new process.
     next_client: usize,
-    accepts_eviction: bool,
 }
 
 impl Caches {
     /// The first `small` masters are small.
     fn new(masters: usize, small: usize, policy: Policy, until_success: bool) -> Self {
+        Self::of(
+            Setting {
+                policy,
+                ..setting(masters)
+            },
+            small,
+            until_success,
+        )
+    }
+
+    fn of(setting: Setting, small: usize, until_success: bool) -> Self {
+        let (masters, policy) = (setting.masters, setting.policy);
         let sim = Simulation::new(Setting {
-            policy,
             clients: 5,
             has_two_sets: true,
             max_memory: Some(LARGE),
             has_application: true,
-            ..setting(masters)
+            ..setting
         });
         for master in &sim.world.masters[..small] {
             master.server().options.max_memory = Some(SMALL);
@@ -58,7 +67,6 @@ impl Caches {
             sim,
             jobs,
             next_client: 0,
-            accepts_eviction: false,
         }
     }
 
@@ -66,19 +74,10 @@ impl Caches {
         &mut self,
         task: impl AsyncFnOnce(&Redlock, Jobs) -> T + 'static,
     ) -> Receiver<T> {
-        let mut builder = client::builder(&self.sim.world, self.next_client);
-        if self.accepts_eviction {
-            builder = builder.accept_risk(Risk::Eviction);
-        }
-        let (jobs, (send, result)) = (self.jobs.clone(), oneshot::channel());
-        self.sim.scheduler.start(self.next_client, async move {
-            let redlock = builder.build().unwrap();
-            redlock.masters().await;
-            let _ = send.send(task(&redlock, jobs).await);
-            std::future::pending().await
-        });
+        let (client, jobs) = (self.next_client, self.jobs.clone());
         self.next_client += 1;
-        result
+        self.sim
+            .start(client, async |redlock| task(redlock, jobs).await)
     }
 
     fn run<T: 'static>(&mut self, task: impl AsyncFnOnce(&Redlock, Jobs) -> T + 'static) -> T {
@@ -244,8 +243,12 @@ fn s29_a_small_minority_keeps_its_cache_and_stops_no_job() {
 fn s29_with_the_risk_accepted_all_jobs_run_and_the_cache_stays() {
     for masters in [1, 3] {
         for until_success in [false, true] {
-            let mut caches = Caches::new(masters, masters, Policy::Volatile, until_success);
-            caches.accepts_eviction = true;
+            let setting = Setting {
+                policy: Policy::Volatile,
+                accepts_eviction: true,
+                ..setting(masters)
+            };
+            let mut caches = Caches::of(setting, masters, until_success);
             let refused =
                 caches.run(async |redlock, jobs| jobs.run_until_refused(redlock, 0..JOBS).await);
             assert_eq!(refused, None, "{}", caches.jobs.case);

@@ -19,12 +19,16 @@ use crate::engine::server::store::Value;
 use crate::workload::setting::{Planted, Setting};
 
 fn cache(masters: usize, policy: Policy) -> Simulation {
-    Simulation::new(Setting {
+    Simulation::new(cache_setting(masters, policy))
+}
+
+fn cache_setting(masters: usize, policy: Policy) -> Setting {
+    Setting {
         policy,
         clients: 4,
         has_two_sets: true,
         ..setting(masters)
-    })
+    }
 }
 
 /// All promises of the random seeds hold as if nothing were evicted.
@@ -56,9 +60,12 @@ enum Loss {
 }
 
 impl Loss {
-    fn simulation(self, masters: usize) -> Simulation {
+    fn simulation(self, masters: usize, accepts_eviction: bool) -> Simulation {
         let (Self::Eviction(policy) | Self::Flush(policy) | Self::UnreportedFlush(policy)) = self;
-        let sim = cache(masters, policy);
+        let sim = Simulation::new(Setting {
+            accepts_eviction,
+            ..cache_setting(masters, policy)
+        });
         for master in &sim.world.masters {
             master.server().options.no_tracking = matches!(self, Self::UnreportedFlush(_));
         }
@@ -87,7 +94,9 @@ const LOSSES: [Loss; 6] = [
 /// Client 0 holds a lock of each kind. Client 1 runs already and client 2 starts after the loss, and
 /// both keep asking for those locks.
 fn assert_kept(loss: Loss, masters: usize, at: u64) {
-    let mut sim = loss.simulation(masters);
+    // Otherwise a minimum hold is refused there.
+    let accepts_eviction = matches!(loss, Loss::Eviction(Policy::AllKeys));
+    let mut sim = loss.simulation(masters, accepts_eviction);
     let kinds = || kinds().filter(|kind| !kind.is_once());
     let end = at + 14_000;
     let mut losses = sim.start(0, async move |redlock| {
@@ -141,7 +150,7 @@ fn s29_every_kind_keeps_its_one_holder_through_an_eviction_or_a_flush() {
 fn s13_a_lock_that_expires_is_not_granted_again_within_its_lease() {
     for loss in LOSSES {
         for is_new in [false, true] {
-            let mut sim = loss.simulation(1);
+            let mut sim = loss.simulation(1, false);
             sim.start(0, async |redlock| {
                 std::mem::forget(redlock.lock("a").ttl(ms(10_000)).await.unwrap());
             });
@@ -188,7 +197,7 @@ fn p2_a_full_cache_grants_a_free_lock_at_once_apart_from_one_first_quarantine() 
         let first = time_for_free_lock(&mut sim, 0, 0);
         assert_eq!(
             first > ms(100),
-            policy == Policy::AllKeys,
+            policy != Policy::Volatile,
             "{policy:?}: {first:?}"
         );
         turn_over(&sim);
@@ -217,7 +226,7 @@ fn p5_a_flush_of_another_database_costs_no_dial_and_no_pause() {
 #[test]
 fn s13_an_unreported_flush_is_found_within_five_seconds() {
     let loss = Loss::UnreportedFlush(Policy::NoEviction);
-    let mut sim = loss.simulation(1);
+    let mut sim = loss.simulation(1, false);
     let mut refused = sim.try_once_after(5_200);
     sim.run_until(100);
     loss.strike(&sim);
