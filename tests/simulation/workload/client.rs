@@ -53,7 +53,7 @@ pub(crate) fn builder(world: &World, client: usize) -> Builder {
     if !setting.min_validity.is_zero() {
         builder = builder.min_validity(setting.min_validity);
     }
-    if setting.accepts_eviction {
+    if client < setting.accepting_eviction {
         builder = builder.accept_risk(Risk::Eviction);
     }
     match setting.planted {

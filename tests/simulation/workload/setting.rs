@@ -54,8 +54,8 @@ pub(crate) struct Setting {
     pub(crate) max_memory: Option<usize>,
     /// An [application](super::application) keeps the masters full.
     pub(crate) has_application: bool,
-    /// Clients accept `Risk::Eviction`.
-    pub(crate) accepts_eviction: bool,
+    /// So many clients, from the first on, accept `Risk::Eviction`.
+    pub(crate) accepting_eviction: usize,
     pub(crate) durable: Vec<bool>,
     pub(crate) skews: Vec<Skew>,
     /// If there is one, all `masters` are the servers and sentinels of a single master that fails
@@ -190,7 +190,7 @@ impl Setting {
             evicts_once_in: 0,
             max_memory: None,
             has_application: false,
-            accepts_eviction: false,
+            accepting_eviction: 0,
             old: dice.chance(10)
                 || matches!(
                     planted,

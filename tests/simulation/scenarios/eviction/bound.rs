@@ -245,7 +245,7 @@ fn s29_with_the_risk_accepted_all_jobs_run_and_the_cache_stays() {
         for until_success in [false, true] {
             let setting = Setting {
                 policy: Policy::Volatile,
-                accepts_eviction: true,
+                accepting_eviction: usize::MAX,
                 ..setting(masters)
             };
             let mut caches = Caches::of(setting, masters, until_success);

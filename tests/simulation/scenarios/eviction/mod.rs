@@ -60,10 +60,10 @@ enum Loss {
 }
 
 impl Loss {
-    fn simulation(self, masters: usize, accepts_eviction: bool) -> Simulation {
+    fn simulation(self, masters: usize, holder_accepts: bool) -> Simulation {
         let (Self::Eviction(policy) | Self::Flush(policy) | Self::UnreportedFlush(policy)) = self;
         let sim = Simulation::new(Setting {
-            accepts_eviction,
+            accepting_eviction: usize::from(holder_accepts),
             ..cache_setting(masters, policy)
         });
         for master in &sim.world.masters {
@@ -92,12 +92,13 @@ const LOSSES: [Loss; 6] = [
 ];
 
 /// Client 0 holds a lock of each kind. Client 1 runs already and client 2 starts after the loss, and
-/// both keep asking for those locks.
-fn assert_kept(loss: Loss, masters: usize, at: u64) {
-    // Otherwise a minimum hold is refused there.
-    let accepts_eviction = matches!(loss, Loss::Eviction(Policy::AllKeys));
-    let mut sim = loss.simulation(masters, accepts_eviction);
-    let kinds = || kinds().filter(|kind| !kind.is_once());
+/// both keep asking for those locks. Under `allkeys-*`, a minimum hold needs a holder that accepts
+/// the risk.
+fn assert_kept(loss: Loss, masters: usize, at: u64, holder_accepts: bool) {
+    let mut sim = loss.simulation(masters, holder_accepts);
+    let refuses_holds = matches!(loss, Loss::Eviction(Policy::AllKeys)) && !holder_accepts;
+    let is_refused = move |kind| refuses_holds && kind == Kind::MinHold;
+    let kinds = move || kinds().filter(move |kind| !kind.is_once() && !is_refused(*kind));
     let end = at + 14_000;
     let mut losses = sim.start(0, async move |redlock| {
         let mut all = Vec::new();
@@ -130,7 +131,7 @@ fn assert_kept(loss: Loss, masters: usize, at: u64) {
     loss.strike(&sim);
     let new = rival(&mut sim, 2);
     sim.run_until(end + 100);
-    let case = format!("{loss:?} of {masters} at {at} ms");
+    let case = format!("{loss:?} of {masters} at {at} ms, accepted: {holder_accepts}");
     for mut granted in [running, new] {
         assert_eq!(granted.try_recv().unwrap(), [], "{case}");
     }
@@ -140,9 +141,11 @@ fn assert_kept(loss: Loss, masters: usize, at: u64) {
 #[test]
 fn s29_every_kind_keeps_its_one_holder_through_an_eviction_or_a_flush() {
     for loss in LOSSES {
-        assert_kept(loss, 1, 3_000);
-        assert_kept(loss, 5, 1_000);
+        assert_kept(loss, 1, 3_000, false);
+        assert_kept(loss, 5, 1_000, false);
     }
+    assert_kept(Loss::Eviction(Policy::AllKeys), 1, 3_000, true);
+    assert_kept(Loss::Eviction(Policy::AllKeys), 5, 1_000, true);
 }
 
 /// The holder can't put its key back, so only the quarantine protects its lease.
