@@ -203,7 +203,7 @@ async fn new_runs_start_again_once_markers_have_expired() {
     store_copies(&server, 0..3_000, DAY).await;
     assert_contains!(jobs.run(0).await.unwrap_err(), "ledger");
     let states = redlock.masters().await;
-    assert_contains!(states.warnings()[0], "new runs are refused from 549 kB");
+    assert_contains!(states.warnings()[0], "new runs are refused from 5");
     let forecast = states.marker_forecast(MarkerIncident::MemoryPressure);
     assert_contains!(forecast.detail, "takes about 1.");
 

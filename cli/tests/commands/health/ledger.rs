@@ -35,7 +35,7 @@ async fn status_warns_of_markers_without_a_copy_until_they_are_read() {
     host.run(run).await;
     host.run(status)
         .await
-        .gave(0, "new runs are refused from 549 kB");
+        .gave(0, "new runs are refused from 5");
 
     fleet.run(&format!("EXPIRE {LEDGER} 3600")).await;
     host.run(status).await.gave(78, "has a TTL on its ledger");

@@ -47,7 +47,8 @@ pub(crate) async fn count_markers_without_copy(link: &Link) -> Result<usize, Fau
         page.keys.retain(|key| marker::job_of(key).is_some());
         let checks = page.keys.iter().map(|key| lacks_copy(&session, key));
         let checked = page.keys.iter().zip(try_join_all(checks).await?);
-        let keys = &Vec::from_iter(checked.filter_map(|(key, lacks)| lacks.then(|| key.clone())));
+        let lacking = checked.filter(|(_, lacks)| *lacks);
+        let keys = &Vec::from_iter(lacking.map(|(key, _)| key.clone()));
         // A key may have expired since the scan, or may be an application's data.
         let query = Query {
             keys,

@@ -95,6 +95,8 @@ pub(crate) struct Info {
     /// The size of the server's memory in bytes. If its limit is hidden, this is the most that it
     /// has used, once it has evicted a key.
     pub(super) memory: Option<u64>,
+    /// The bytes that the server has used before it had any data or clients.
+    pub(super) memory_at_start: Option<u64>,
     /// The server has `ZRANGEBYLEX`, but not `ZRANGE … BYLEX`, which the documented ACL allows.
     pub(super) is_before_6_2: bool,
     /// About how many connections the clients of this library have: each subscribes to one channel.
@@ -389,6 +391,7 @@ impl Info {
             has_flushed: has_run(&["flushdb", "flushall", "swapdb"]),
             has_moved_keys: has_run(&["swapdb", "move", "restore", "restore-asking", "debug"]),
             memory: number("maxmemory").or(peak_memory.filter(|_| has_evicted)),
+            memory_at_start: number("used_memory_startup"),
             is_before_6_2: version.is_some_and(|version| version < [6, 2, 0]),
             own_connections: own_connections
                 .map_or(0, |count| count.try_into().unwrap_or(u32::MAX)),

@@ -17,9 +17,9 @@ use crate::runtime::random;
 /// How many slots a sample has. After as many new runs, the next sample is due.
 const SAMPLED_SLOTS: u64 = 128;
 
-/// About how many bytes a server without data needs, with the library's scripts and the statistics of
-/// their commands. This matters only on a server of a few MB.
-const OWN_MEMORY: u64 = 2_000_000;
+/// About how many bytes a server needs for the library's scripts, and for the statistics of their
+/// commands. This matters only on a server of a few MB.
+const FOR_SCRIPTS: u64 = 1_200_000;
 
 /// How much room a server's ledgers have left.
 #[derive(Default)]
@@ -35,7 +35,10 @@ pub(crate) struct Room {
 impl Room {
     pub(super) fn record_memory(&self, info: &Info) {
         let memory = info.memory.unwrap_or(0);
-        let for_data = memory - OWN_MEMORY.min(memory / 2);
+        let own = info
+            .memory_at_start
+            .map_or(0, |own| own.saturating_add(FOR_SCRIPTS));
+        let for_data = memory - own.min(memory / 2);
         self.limit.store(for_data / 4, Relaxed);
     }
 
