@@ -1,4 +1,4 @@
-//! Servers that evict keys, or are flushed. The exact times are in the simulation's `eviction.rs`.
+//! Servers that evict keys, or are flushed. The exact times are in the simulation's `eviction/`.
 
 mod all_keys;
 mod bound;

@@ -87,7 +87,8 @@ impl Server {
         let cached = cached.map(|(written, _)| (false, *written));
         match key {
             Some((rank, key)) if cached.is_none_or(|cached| rank < cached) => {
-                self.evict_key(&key.to_vec());
+                let key = key.to_vec();
+                self.evict_key(&key);
                 true
             }
             _ => self.evict_cache_entry(),

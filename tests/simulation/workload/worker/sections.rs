@@ -47,11 +47,12 @@ impl Worker {
             max_hold,
             heartbeat,
         };
-        // The caller of some sections that reserve time gives up halfway (S17).
+        // The caller of some sections that reserve time gives up halfway (S17). All do so under the
+        // planted fault, which shows only then.
         let planted = self.world.setting.planted;
         let gives_up = matches!(planted, Planted::Nothing | Planted::UnreservedWrite)
             && !reservations.is_empty()
-            && self.dice.chance(50);
+            && (self.dice.chance(50) || planted == Planted::UnreservedWrite);
         let has_begun = Notify::new();
         let giving_up = async {
             has_begun.notified().await;
