@@ -44,6 +44,12 @@ impl Reservations {
         Self { ttl, wanted }
     }
 
+    /// One early reservation, for which the first lease is long enough.
+    pub(super) fn within_first_lease(ttl: Duration) -> Self {
+        let wanted = vec![(ms(1), ttl / 2)];
+        Self { ttl, wanted }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.wanted.is_empty()
     }

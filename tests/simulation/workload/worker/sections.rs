@@ -42,17 +42,19 @@ impl Worker {
         }
         let kind = spec.kind;
         let waiter = self.enter(&spec);
-        let reservations = Reservations::any(spec.ttl, &mut self.dice);
+        let planted = self.world.setting.planted;
+        let reservations = match planted {
+            Planted::UnreservedWrite => Reservations::within_first_lease(spec.ttl),
+            _ => Reservations::any(spec.ttl, &mut self.dice),
+        };
         let limits = Limits {
             max_hold,
             heartbeat,
         };
-        // The caller of some sections that reserve time gives up halfway (S17). All do so under the
-        // planted fault, which shows only then.
-        let planted = self.world.setting.planted;
+        // The caller of some sections that reserve time gives up halfway (S17).
         let gives_up = matches!(planted, Planted::Nothing | Planted::UnreservedWrite)
             && !reservations.is_empty()
-            && (self.dice.chance(50) || planted == Planted::UnreservedWrite);
+            && self.dice.chance(50);
         let has_begun = Notify::new();
         let giving_up = async {
             has_begun.notified().await;
