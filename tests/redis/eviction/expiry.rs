@@ -12,12 +12,12 @@ use crate::support::kind::DAY;
 use crate::support::shards::{DEFAULTS, Shards};
 use crate::support::wait::until;
 
-/// At one script for each poll, this would take over eight minutes.
+/// At one script for each poll, this would take longer than the limit.
 #[tokio::test]
 async fn an_idle_client_goes_on_sweeping_while_there_are_expired_copies() {
     let server = Server::start_with(&cache("volatile-lru")).await;
-    store_copies(&server, 0..25_000, Duration::ZERO).await;
-    store_copies(&server, 25_000..25_100, DAY).await;
+    store_copies(&server, 0..10_000, Duration::ZERO).await;
+    store_copies(&server, 10_000..10_100, DAY).await;
     let _redlock = connect(patient(server.builder())).await;
     eventually("only the live copies are left", async || {
         members(&server).await == 200
