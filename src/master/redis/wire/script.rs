@@ -32,11 +32,11 @@ macro_rules! ledger_forms {
 
 ledger_forms! {
     READS: => "return script()";
-    SETS_TOKEN: "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/lock" => "return change_lock(script, ARGV[1])";
-    DELETES_TOKEN: "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/release" => "return release_lock(script)";
-    SWAPS_TOKEN: "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/lock" => "return change_lock(script, ARGV[2])";
-    SETS_COUNT: "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/lock", "ledger/fenced" => "return change_fenced(script)";
-    SETS_SHARE: "ledger/size", "ledger/sweep", "ledger/record", "ledger/share" => "return change_share(script)";
+    SETS_TOKEN: "ledger/size", "ledger/sweep", "ledger/forget", "ledger/record", "ledger/restore", "ledger/lock" => "return change_lock(script, ARGV[1])";
+    DELETES_TOKEN: "ledger/forget", "ledger/restore", "ledger/release" => "return release_lock(script)";
+    SWAPS_TOKEN: "ledger/size", "ledger/sweep", "ledger/forget", "ledger/record", "ledger/restore", "ledger/lock" => "return change_lock(script, ARGV[2])";
+    SETS_COUNT: "ledger/size", "ledger/sweep", "ledger/forget", "ledger/record", "ledger/restore", "ledger/lock", "ledger/fenced" => "return change_fenced(script)";
+    SETS_SHARE: "ledger/size", "ledger/sweep", "ledger/forget", "ledger/record", "ledger/share" => "return change_share(script)";
 }
 
 /// Defines a static for each script, from its Lua files and the way in which it uses the ledger.
@@ -66,9 +66,9 @@ scripts! {
     READ: "format/base", "format/lock", "format/queue", "read" => READS;
     SWAP: "swap" => SWAPS_TOKEN;
     SET_MARKER: "format/base", "set_marker" => SETS_TOKEN;
-    SET: "ledger/base", "ledger/find", "ledger/size", "ledger/sweep", "ledger/record", "ledger/restore", "ledger/set";
+    SET: "ledger/base", "ledger/find", "ledger/size", "ledger/sweep", "ledger/forget", "ledger/record", "ledger/restore", "ledger/set";
     CHECK: "ledger/base", "ledger/find", "ledger/get", "ledger/check";
-    READ_MARKER: "format/base", "format/lock", "ledger/base", "ledger/find", "ledger/size", "ledger/sweep", "ledger/record",
+    READ_MARKER: "format/base", "format/lock", "ledger/base", "ledger/find", "ledger/size", "ledger/sweep", "ledger/forget", "ledger/record",
         "ledger/restore", "ledger/lock", "ledger/get", "ledger/read_marker";
     MEASURE_LEDGER: "ledger/base", "ledger/size", "ledger/measure";
     BEGIN_LEDGER: "ledger/begin";

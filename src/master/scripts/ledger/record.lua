@@ -1,14 +1,3 @@
--- A server that is out of memory allows a script to add data only after another write.
-local function allow_writes()
-  redis.call('ZREM', ledger, '')
-end
-
-local function forget(copies)
-  for _, copy in ipairs(copies) do
-    redis.call('ZREM', ledger, copy, reminder_of(copy))
-  end
-end
-
 -- The ledger's size if it has no room for a copy of this length, or else false.
 local function size_if_full(length)
   if not room or room == 0 then

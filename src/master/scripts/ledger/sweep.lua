@@ -2,11 +2,6 @@ local function as_expiry(millis)
   return string.format('%016.0f', math.min(millis, 2 ^ 53))
 end
 
--- The member by which a copy is found once it has expired.
-local function reminder_of(copy)
-  return 't' .. string.sub(copy, -16) .. copy
-end
-
 -- Removes up to so many expired copies: those of markers, and of locks that nobody has released.
 -- Returns their number.
 local function sweep(now, most)
