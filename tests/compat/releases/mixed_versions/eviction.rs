@@ -358,9 +358,10 @@ async fn both_versions_keep_one_copy_for_each_holder_that_expires_with_its_key()
         for order in ["lock", "fence", "share"] {
             first.does(order).await.unwrap();
             assert_copied(master, RESOURCE).await;
-            // The other version puts the key back, with the time that it had left.
+            // The other version leaves the copy as it is, whether or not it puts the key back.
+            let before = copies(master).await;
             second.is_refused(&fleet, &["lock"]).await;
-            assert_copied(master, RESOURCE).await;
+            assert_eq!(copies(master).await, before);
             first.does("extend for long").await.unwrap();
             assert_copied(master, RESOURCE).await;
             first.does("release").await;
