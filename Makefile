@@ -173,5 +173,5 @@ bench-instructions: ## Count instructions and allocations of one acquire and rel
 bench-life: ## Measure contention, extension and loss detection (8 minutes)
 	@scripts/need redis-server cc
 	cargo bench --locked -p redquorum-benches --bench contention
-	REDQUORUM_RACES=100000 cargo test --locked -p redquorum --release --test timed -- \
+	RQ_RACES=100000 cargo test --locked -p redquorum --release --test timed -- \
 		extension:: loss:: --nocapture --test-threads=1

@@ -5,10 +5,10 @@
 #
 # All of them are on the host's own network, because the nodes give clients the addresses by which
 # they know one another. They have no password, so they and their cluster bus listen only on
-# loopback. REDQUORUM_IMAGE: see docker-compose.yml.
+# loopback. RQ_IMAGE: see docker-compose.yml.
 
 x-node: &node
-  image: ${REDQUORUM_IMAGE:-redis:7.2}
+  image: ${RQ_IMAGE:-redis:7.2}
   network_mode: host
   # After 8.10, Redis starts a node without TLS only if the protection of its bus is off. Older
   # servers reject that option. The error for an invalid value shows whether this one has it.
@@ -48,7 +48,7 @@ services:
     environment: {PORT: "7306"}
   # Makes them one cluster, and ends.
   create:
-    image: ${REDQUORUM_IMAGE:-redis:7.2}
+    image: ${RQ_IMAGE:-redis:7.2}
     network_mode: host
     command: >
       redis-cli --cluster create 127.0.0.1:7301 127.0.0.1:7302 127.0.0.1:7303

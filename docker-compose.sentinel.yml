@@ -5,14 +5,14 @@
 #
 # All of them are on the host's own network, because the sentinels give clients the address by which
 # they know the primary. They have no password, so they listen only on loopback.
-# REDQUORUM_IMAGE: see docker-compose.yml.
+# RQ_IMAGE: see docker-compose.yml.
 
 x-server: &server
-  image: ${REDQUORUM_IMAGE:-redis:7.2}
+  image: ${RQ_IMAGE:-redis:7.2}
   network_mode: host
 
 x-sentinel: &sentinel
-  image: ${REDQUORUM_IMAGE:-redis:7.2}
+  image: ${RQ_IMAGE:-redis:7.2}
   network_mode: host
   # A sentinel keeps what it knows in its configuration. After a split vote, the sentinels wait for twice
   # the failover-timeout before they vote again, which is six minutes by default.

@@ -3,11 +3,11 @@
 #     scripts/compose up -d
 #     export REDQUORUM_MASTERS=redis://127.0.0.1:7101,redis://127.0.0.1:7102,redis://127.0.0.1:7103,redis://127.0.0.1:7104,redis://127.0.0.1:7105
 #
-# REDQUORUM_IMAGE takes another image: valkey/valkey:8, or redquorum-redis:local, which
+# RQ_IMAGE takes another image: valkey/valkey:8, or redquorum-redis:local, which
 # scripts/compose-image builds from this machine's own Redis.
 
 x-master: &master
-  image: ${REDQUORUM_IMAGE:-redis:7.2}
+  image: ${RQ_IMAGE:-redis:7.2}
   command: ["redis-server", "--save", "", "--appendonly", "no", "--protected-mode", "no"]
   networks: [masters]
   healthcheck:
@@ -20,19 +20,19 @@ x-master: &master
 services:
   master1:
     <<: *master
-    ports: ["127.0.0.1:${REDQUORUM_PORT_1:-7101}:6379"]
+    ports: ["127.0.0.1:${RQ_PORT_1:-7101}:6379"]
   master2:
     <<: *master
-    ports: ["127.0.0.1:${REDQUORUM_PORT_2:-7102}:6379"]
+    ports: ["127.0.0.1:${RQ_PORT_2:-7102}:6379"]
   master3:
     <<: *master
-    ports: ["127.0.0.1:${REDQUORUM_PORT_3:-7103}:6379"]
+    ports: ["127.0.0.1:${RQ_PORT_3:-7103}:6379"]
   master4:
     <<: *master
-    ports: ["127.0.0.1:${REDQUORUM_PORT_4:-7104}:6379"]
+    ports: ["127.0.0.1:${RQ_PORT_4:-7104}:6379"]
   master5:
     <<: *master
-    ports: ["127.0.0.1:${REDQUORUM_PORT_5:-7105}:6379"]
+    ports: ["127.0.0.1:${RQ_PORT_5:-7105}:6379"]
 
 networks:
   masters: {}

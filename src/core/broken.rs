@@ -4,9 +4,9 @@
 
 use std::sync::OnceLock;
 
-/// Whether `REDQUORUM_BREAK` names this rule.
+/// Whether `RQ_BREAK` names this rule.
 pub(crate) fn is_broken(rule: &str) -> bool {
     static BROKEN: OnceLock<Option<String>> = OnceLock::new();
-    let broken = BROKEN.get_or_init(|| std::env::var("REDQUORUM_BREAK").ok());
+    let broken = BROKEN.get_or_init(|| std::env::var("RQ_BREAK").ok());
     broken.as_deref() == Some(rule)
 }

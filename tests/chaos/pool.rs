@@ -162,7 +162,7 @@ impl Worker {
         let mut process = Process::spawn(
             this_program()
                 .arg(WORKER)
-                .env("REDQUORUM_BREAK", broken.map_or("nothing", Rule::name))
+                .env("RQ_BREAK", broken.map_or("nothing", Rule::name))
                 .stderr(stderr)
                 .process_group(0),
         );

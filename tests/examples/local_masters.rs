@@ -38,7 +38,7 @@ impl Checkout {
         make.args(["--no-print-directory", target]);
         make.current_dir(&self.directory).env_remove("MAKEFLAGS");
         for (number, port) in (1..).zip(&self.ports) {
-            let variable = format!("REDQUORUM_PORT_{number}");
+            let variable = format!("RQ_PORT_{number}");
             make.env(variable, port.number().to_string());
         }
         make
@@ -92,7 +92,7 @@ fn it_starts_five_masters_once_and_prints_the_line_of_the_readme() {
     let line = lines.find(|line| line.starts_with("export ")).unwrap();
     let mut line = format!("{line}\n");
     for (number, port) in (1..).zip(&clone.ports) {
-        let default = format!("${{REDQUORUM_PORT_{number}:-710{number}}}");
+        let default = format!("${{RQ_PORT_{number}:-710{number}}}");
         assert_contains!(include_str!("../../scripts/masters"), &default);
         line = line.replace(&format!(":710{number}"), &format!(":{}", port.number()));
     }
@@ -124,9 +124,8 @@ fn if_a_port_is_taken_no_master_is_left() {
     let clone = Checkout::new();
     let port = clone.ports[2].number();
     let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-    let message = format!(
-        "Port {port} is taken. Stop the program that listens there, or set REDQUORUM_PORT_3"
-    );
+    let message =
+        format!("Port {port} is taken. Stop the program that listens there, or set RQ_PORT_3");
     fails(&mut clone.make("masters"), &message);
     assert_eq!(clone.listening(), 1);
 }
@@ -141,7 +140,7 @@ fn unusable_ports_are_refused() {
         ("65536", "The master on port 65536 did not start"),
         (&first, "is given twice"),
     ] {
-        fails(clone.make("masters").env("REDQUORUM_PORT_2", port), message);
+        fails(clone.make("masters").env("RQ_PORT_2", port), message);
         assert_eq!(clone.listening(), 0);
     }
 }

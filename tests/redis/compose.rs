@@ -115,12 +115,12 @@ async fn sentinels_promote_a_replica_that_grants_locks_despite_a_failed_election
     let sentinels = [26_201, 26_202, 26_203].map(|port| format!("redis://127.0.0.1:{port}"));
     let builder = Redlock::builder().sentinel("redis://mymaster", sentinels.clone());
     let before_kill = fail_an_election(&sentinels);
-    outlive("REDQUORUM_TEST_PRIMARY", builder, before_kill).await;
+    outlive("RQ_TEST_PRIMARY", builder, before_kill).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the containers of scripts/test-compose"]
 async fn two_shards_of_a_cluster_grant_locks_without_the_third() {
     let builder = Redlock::builder().cluster(["redis://127.0.0.1:7302"], 3);
-    outlive("REDQUORUM_TEST_SHARD", builder, async {}).await;
+    outlive("RQ_TEST_SHARD", builder, async {}).await;
 }

@@ -7,10 +7,10 @@
 
 use std::process::Command;
 
-/// Names the containers of the masters, in the order of the masters of `REDQUORUM_TEST_MASTERS`.
-const VARIABLE: &str = "REDQUORUM_TEST_COMPOSE";
+/// Names the containers of the masters, in the order of the masters of `RQ_TEST_MASTERS`.
+const VARIABLE: &str = "RQ_TEST_COMPOSE";
 
-/// The containers that `REDQUORUM_TEST_COMPOSE` names; panics if there are none.
+/// The containers that `RQ_TEST_COMPOSE` names; panics if there are none.
 pub fn containers() -> Vec<String> {
     named_by(VARIABLE)
 }

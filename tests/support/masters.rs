@@ -7,7 +7,7 @@ use super::inspect;
 use super::rng::random;
 
 /// Names the masters to use instead of own ones: URLs separated by commas.
-const VARIABLE: &str = "REDQUORUM_TEST_MASTERS";
+const VARIABLE: &str = "RQ_TEST_MASTERS";
 
 /// Healthy masters that other tests use at the same time: take [`unique`] resources, and leave the
 /// masters as they are.
@@ -17,7 +17,7 @@ pub struct Masters {
     _own: Option<Fleet>,
 }
 
-/// The masters that `REDQUORUM_TEST_MASTERS` names, else five of this test process's own.
+/// The masters that `RQ_TEST_MASTERS` names, else five of this test process's own.
 pub async fn shared() -> &'static Masters {
     static SHARED: OnceCell<Masters> = OnceCell::const_new();
     SHARED.get_or_init(Masters::find).await

@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
-pub(crate) const ARGUMENT: &str = "REDQUORUM_TEST_ARGUMENT";
+pub(crate) const ARGUMENT: &str = "RQ_TEST_ARGUMENT";
 
 /// Only a failing test waits this long for an answer.
 const PATIENCE: Duration = Duration::from_secs(300);

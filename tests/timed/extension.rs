@@ -1,6 +1,6 @@
 //! Extensions that race with a release on real threads.
 //!
-//! `REDQUORUM_RACES` is the number of races (3 000).
+//! `RQ_RACES` is the number of races (3 000).
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::support::wait::{LIMIT, LONG_TTL};
 async fn s10_s12_a_release_that_races_an_extension_leaves_nothing() {
     let _alone = machine::alone().await;
     const AT_A_TIME: usize = 32;
-    let races = std::env::var("REDQUORUM_RACES").map_or(3_000, |races| races.parse().unwrap());
+    let races = std::env::var("RQ_RACES").map_or(3_000, |races| races.parse().unwrap());
     let fleet = Fleet::start(5).await;
     let redlock = fleet.client().await;
     let forgets = fleet[0].connection().await;

@@ -254,7 +254,7 @@ async fn a_refused_certificate_comes_with_the_remedy() {
 
 #[tokio::test]
 async fn a_stale_variable_beside_a_ca_file_is_ignored_or_named() {
-    const CA_FILE: &str = "REDQUORUM_TEST_CA_FILE";
+    const CA_FILE: &str = "RQ_TEST_CA_FILE";
     if let Some(master) = process::argument::<String>() {
         let builder = support::builder().masters([master]);
         let builder = builder.tls_ca_file(std::env::var(CA_FILE).unwrap());

@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::shell::{Host, Running};
 
-const COMMAND: &str = "REDQUORUM_TEST_COMMAND";
+const COMMAND: &str = "RQ_TEST_COMMAND";
 
 pub fn start(host: &Host, command: &str) -> Running {
     // The test harness prints a heading, so the command's output waits in descriptor 3.
