@@ -59,8 +59,7 @@
 //! choose](guide::operations#tls-and-credentials). Whatever you choose, the library makes rustix call
 //! the kernel through libc, and makes redis 1.x prefer tokio to smol inside a tokio runtime.
 //!
-//! - `config` lets [`Builder::from_env`] read the command's config file, and the variables that are
-//!   durations. It includes `serde`.
+//! - `config` lets [`Builder::from_env`] read the command's config file. It includes `serde`.
 //! - `metrics` reports [counters, gauges and histograms](guide::monitoring), which start at zero. A
 //!   recorder that you install after `build()` gets the metrics within a second, without the
 //!   earlier counts. In a forked child, that second begins at the child's first request.

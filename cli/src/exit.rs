@@ -136,7 +136,8 @@ impl Exit {
 
 /// Whether an error in this variable gets the status that clap gives the same error in its flag.
 fn is_syntax_error(variable: &str) -> bool {
-    let parsed_by_clap = [Variable::AcceptRisk, Variable::MaxPause, Variable::MaxTtl];
+    use Variable::*;
+    let parsed_by_clap = [AcceptRisk, MaxPause, MaxTtl, Ttl, Wait];
     parsed_by_clap.map(Variable::name).contains(&variable)
 }
 

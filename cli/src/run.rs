@@ -38,10 +38,10 @@ pub struct Run {
     /// Names are compared as text, so ./job and /opt/job are different locks. A name that begins
     /// with ./ or ../ is therefore refused, unless you accept the risk relative-name.
     name: String,
-    /// How long to wait for the lock, such as 30s or 5m; a plain number is seconds. Default: `wait`
-    /// in the config file, or forever; but see --nonblock. If the wait ends while the command is still
-    /// connecting, it makes one more attempt. On masters that hang, that can add about 3s. Unless the
-    /// wait is 0s, a quarantine of up to 10s is waited out in addition.
+    /// How long to wait for the lock, such as 30s or 5m; a plain number is seconds. Default:
+    /// REDQUORUM_WAIT, `wait` in the config file, or forever; but see --nonblock. If the wait ends while
+    /// the command is still connecting, it makes one more attempt. On masters that hang, that can add
+    /// about 3s. Unless the wait is 0s, a quarantine of up to 10s is waited out in addition.
     #[arg(long, short, alias = "timeout", value_name = "DURATION", value_parser = wait_limit)]
     wait: Option<Duration>,
     /// Exit with 75 at once if the lock is held, but wait for masters that are away.
@@ -50,7 +50,7 @@ pub struct Run {
     /// after a restart. Then the command exits with 69. In contrast, --wait 0s gives up at once in
     /// an outage too.
     ///
-    /// This option overrides wait = "0s" and retry-attempts = 1 in the config file.
+    /// This option overrides REDQUORUM_WAIT=0s, and wait = "0s" or retry-attempts = 1 in the config file.
     #[arg(long, short, aliases = ["nb", "nonblocking"])]
     nonblock: bool,
     /// Exit with N wherever the command itself would exit with 75.
@@ -59,7 +59,7 @@ pub struct Run {
     /// done, use --done-exit-code.
     #[arg(long, short = 'E', value_name = "N")]
     conflict_exit_code: Option<u8>,
-    /// How long the lock outlives a crash of this host. Default: `ttl` in the config file, or 10s.
+    /// How long the lock outlives a crash of this host. Default: REDQUORUM_TTL, the config file's, or 10s.
     ///
     /// A long job needs no long TTL: the lock is extended while it runs, and --time-limit limits
     /// that. A master that restarts grants no lock for one TTL. For a longer TTL than other clients
@@ -303,8 +303,7 @@ impl Run {
         self.quiet && exit.status() == TAKEN && is_ordinary
     }
 
-    /// With `--nonblock`, drops the settings of the config file that allow no wait at all, because
-    /// they would disable that flag.
+    /// With `--nonblock`, drops the settings that allow no wait, because they would disable it.
     fn without_zero_wait(&self, config: &Config) -> Config {
         let mut config = config.clone();
         if self.nonblock {

@@ -27,17 +27,17 @@ impl Builder {
     /// does not replace the file's `sentinel` or `cluster`. An empty variable counts as unset. Other
     /// variables are ignored, such as those that `redquorum run` gives to its program.
     ///
-    /// **`REDQUORUM_CONFIG`, `REDQUORUM_MAX_TTL` and `REDQUORUM_MAX_PAUSE` need the Cargo feature
-    /// `config`**, which has the parsers for TOML and for durations. Without the feature, this call
-    /// fails if one of them is set.
+    /// **`REDQUORUM_CONFIG` needs the Cargo feature `config`**, which has the parser for TOML.
+    /// Without the feature, this call fails if that variable is set.
     ///
     /// White space around URLs, durations and risks is ignored. Other stray characters, such as the
     /// quotes and comments that an env file can pass on, give an error. In an owner's label they
     /// give only a warning.
     ///
-    /// As in the command, a `max_ttl` under 10 s also sets the TTL, unless the file sets one. Unlike
-    /// in the command, the [`owner`](Self::owner) has no default. Options that you set afterwards
-    /// override the environment, except that further masters and accepted risks are added.
+    /// As in the command, a `max_ttl` under 10 s also sets the TTL, unless `REDQUORUM_TTL` or the
+    /// file sets one. Unlike in the command, the [`owner`](Self::owner) has no default. Options that
+    /// you set afterwards override the environment, except that further masters and accepted risks
+    /// are added.
     ///
     /// # Errors
     ///

@@ -1,7 +1,6 @@
 //! `Config`, the builder's settings in a form that `serde` can read. Without that feature, the
 //! type is not exported, and only `environment/` fills it.
 
-#[cfg(feature = "serde")]
 pub(super) mod duration;
 #[cfg(feature = "config")]
 pub(super) mod file;

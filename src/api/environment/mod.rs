@@ -94,7 +94,9 @@ impl Overrides {
         config.max_ttl = max_ttl.or(config.max_ttl);
         // The builder refuses a TTL above `max_ttl`, even its own default.
         let short_max_ttl = config.max_ttl.filter(|ttl| *ttl < DEFAULT_TTL);
-        config.ttl = config.ttl.or(short_max_ttl);
+        let ttl = self.parsed(Variable::Ttl, parse::duration)?;
+        config.ttl = ttl.or(config.ttl).or(short_max_ttl);
+        config.wait = self.parsed(Variable::Wait, parse::limit)?.or(config.wait);
         Ok(config)
     }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::api::config::Config;
 #[cfg(feature = "config")]
-use crate::api::config::{duration as durations, file};
+use crate::api::config::file;
+use crate::api::config::{Config, duration as durations};
 use crate::api::source::check_count;
 use crate::master::Route;
 use crate::settings::risk::Risk;
@@ -18,7 +18,7 @@ const MAX_PATH_LEN: usize = 4096;
 pub(super) const REMEDY: &str =
     "write the bare value, since an env file can pass on all that follows the =";
 
-/// A setting that this build can't read is never ignored: the other clients would then have another
+/// A file that this build can't read is never ignored: the other clients would then have another
 /// key prefix or quarantine.
 #[cfg(not(feature = "config"))]
 const NO_FEATURE: &str = "this program can't read it; build the program with the Cargo feature \
@@ -26,20 +26,12 @@ const NO_FEATURE: &str = "this program can't read it; build the program with the
 
 /// Parses a duration as the config file does.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    #[cfg(feature = "config")]
-    let parsed = durations::parse(text);
-    #[cfg(not(feature = "config"))]
-    let parsed = Err(NO_FEATURE);
-    parsed.map_err(|error| explain(text, error))
+    durations::parse(text).map_err(|error| explain(text, error))
 }
 
 /// Parses a duration, or "forever" as `Duration::MAX`.
 pub fn limit(text: &str) -> Result<Duration, String> {
-    #[cfg(feature = "config")]
-    let parsed = durations::parse_or_forever(text);
-    #[cfg(not(feature = "config"))]
-    let parsed = Err(NO_FEATURE);
-    parsed.map_err(|error| explain(text, error))
+    durations::parse_or_forever(text).map_err(|error| explain(text, error))
 }
 
 /// Parses the names of risks, which commas or white space separate.

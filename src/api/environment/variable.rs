@@ -16,11 +16,13 @@ pub enum Variable {
     TlsCaFile,
     TlsCertFile,
     TlsKeyFile,
+    Ttl,
+    Wait,
 }
 
 impl Variable {
     /// All variables.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::AcceptRisk,
         Self::Config,
         Self::KeyPrefix,
@@ -33,6 +35,8 @@ impl Variable {
         Self::TlsCaFile,
         Self::TlsCertFile,
         Self::TlsKeyFile,
+        Self::Ttl,
+        Self::Wait,
     ];
 
     /// The name in the environment.
@@ -50,6 +54,8 @@ impl Variable {
             Self::TlsCaFile => "REDQUORUM_TLS_CA_FILE",
             Self::TlsCertFile => "REDQUORUM_TLS_CERT_FILE",
             Self::TlsKeyFile => "REDQUORUM_TLS_KEY_FILE",
+            Self::Ttl => "REDQUORUM_TTL",
+            Self::Wait => "REDQUORUM_WAIT",
         }
     }
 
@@ -68,6 +74,8 @@ impl Variable {
             Self::TlsCaFile => "--tls-ca-file",
             Self::TlsCertFile => "--tls-cert-file",
             Self::TlsKeyFile => "--tls-key-file",
+            Self::Ttl => "--ttl",
+            Self::Wait => "--wait",
         }
     }
 }

@@ -114,7 +114,7 @@ async fn a_holder_keeps_its_lock_through_flushdb() {
 
 #[test]
 #[ignore = "make test-hosts"]
-fn without_its_feature_from_env_refuses_the_variables_that_it_cannot_read() {
+fn without_a_feature_from_env_reads_durations_and_refuses_the_config_file() {
     let config = tempfile::NamedTempFile::new().unwrap();
     let run = |name: &str, value: &str| {
         let mut program = super::host("from_env");
@@ -122,14 +122,18 @@ fn without_its_feature_from_env_refuses_the_variables_that_it_cannot_read() {
         program.env("REDQUORUM_MASTERS", "redis://127.0.0.1:1");
         program.output().unwrap()
     };
-    for (name, value) in [
-        ("REDQUORUM_CONFIG", config.path().to_str().unwrap()),
-        ("REDQUORUM_MAX_PAUSE", "3s"),
-        ("REDQUORUM_MAX_TTL", "30s"),
+    let error = |name, value| String::from_utf8(run(name, value).stderr).unwrap();
+    for name in [
+        "REDQUORUM_MAX_PAUSE",
+        "REDQUORUM_MAX_TTL",
+        "REDQUORUM_TTL",
+        "REDQUORUM_WAIT",
     ] {
-        assert_eq!(run(name, "").stdout, b"127.0.0.1:1\n");
-        let error = String::from_utf8(run(name, value).stderr).unwrap();
-        assert_contains!(error, name);
-        assert_contains!(error, "feature `config`");
+        assert_eq!(run(name, "30s").stdout, b"127.0.0.1:1\n");
+        assert_contains!(error(name, "30"), &format!("{name}: expected a duration"));
     }
+    assert_eq!(run("REDQUORUM_CONFIG", "").stdout, b"127.0.0.1:1\n");
+    let error = error("REDQUORUM_CONFIG", config.path().to_str().unwrap());
+    assert_contains!(error, "REDQUORUM_CONFIG");
+    assert_contains!(error, "feature `config`");
 }

@@ -68,6 +68,13 @@ async fn each_variable_gives_the_clean_result_or_names_the_cause() {
         ("TLS_CA_FILE", "certificate", &tls, None),
         ("TLS_CERT_FILE", "certificate", &tls, None),
         ("TLS_KEY_FILE", "certificate", &key, None),
+        (
+            "TTL",
+            "3s",
+            "redquorum run a --max-ttl 2s -- true",
+            Some("max_ttl of 2s"),
+        ),
+        ("WAIT", "1h", run, Some("")),
     ];
     let help = host.run("redquorum --help").await.out;
     let variables = help.split("REDQUORUM_").skip(1);

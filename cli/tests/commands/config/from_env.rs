@@ -26,9 +26,25 @@ async fn service() {
     eprintln!("{}", String::from_utf8_lossy(&status.stdout));
 }
 
-fn service_command() -> String {
+/// Takes the lock `a` with the settings of the environment.
+#[tokio::test]
+#[ignore = "the other tests run it as a program"]
+async fn taker() {
+    assert!(std::env::var_os(AS_SERVICE).is_some(), "it is not a test");
+    let redlock = Builder::from_env().unwrap().connect().await.unwrap();
+    match redlock.lock("a").await {
+        Ok(guard) => eprintln!("{}", guard.remaining().as_secs()),
+        Err(error) => eprintln!("{error}"),
+    }
+}
+
+pub fn service_command() -> String {
+    program_command("service")
+}
+
+fn program_command(name: &str) -> String {
     let program = quoted(std::env::current_exe().unwrap());
-    let test = "config::from_env::service";
+    let test = format!("config::from_env::{name}");
     format!("env {AS_SERVICE}=1 {program} --ignored --exact --nocapture {test} >/dev/null")
 }
 
@@ -101,6 +117,8 @@ async fn an_env_file_gives_both_the_same_settings_or_an_error_that_names_the_var
         (Variable::MaxTtl, "5s"),
         (Variable::Owner, "web-1"),
         (Variable::PasswordFile, "password"),
+        (Variable::Ttl, "5s"),
+        (Variable::Wait, "5s"),
     ] {
         let name = variable.name();
         let run = async |value: &str, command: &str| {
@@ -175,5 +193,47 @@ async fn an_error_names_the_variable_and_no_password() {
     ] {
         let ran = host.run(&format!("{variables} {service}")).await;
         ran.gave(0, expected).without("hunter2");
+    }
+}
+
+#[tokio::test]
+async fn the_ttl_comes_from_the_flag_or_else_the_variable_or_else_the_file() {
+    let (host, fleet) = Host::with_masters(1).await;
+    host.write("config.toml", host.read("config.toml") + "ttl = '1h'");
+    let command = |flag| format!("redquorum run a {flag} -- redis-cli -u $URL ttl a >&2");
+    for (variable, program, hours) in [
+        ("", command(""), 1.0),
+        ("2h", command(""), 2.0),
+        ("2h", command("--ttl 3h"), 3.0),
+        ("", program_command("taker"), 1.0),
+        ("2h", program_command("taker"), 2.0),
+    ] {
+        let url = fleet[0].url();
+        let script = format!("URL={url}; REDQUORUM_TTL={variable} {program}");
+        let err = host.run(&script).await.gave(0, "").err;
+        let seconds: f64 = err.lines().last().unwrap().parse().expect(&err);
+        assert_eq!((seconds / 3600.0).round(), hours, "{script}");
+        fleet[0].run("DEL a").await;
+    }
+}
+
+/// In each case, the wait that should not apply is endless.
+#[tokio::test]
+async fn the_wait_comes_from_the_flag_or_else_the_variable_or_else_the_file() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    for wait in ["1s", "forever"] {
+        host.write(wait, format!("{}wait = '{wait}'", host.read("config.toml")));
+    }
+    let _holder = host.start("redquorum run a -- sh idle");
+    host.pid("pid").await;
+    let command = |flag| format!("redquorum run a {flag} -- true");
+    for (file, variable, program, status) in [
+        ("1s", "", command(""), 75),
+        ("forever", "1s", command(""), 75),
+        ("forever", "forever", command("-w 1s"), 75),
+        ("forever", "1s", program_command("taker"), 0),
+    ] {
+        let script = format!("REDQUORUM_CONFIG={file} REDQUORUM_WAIT={variable} {program}");
+        host.run(&script).await.gave(status, "gave up after");
     }
 }
