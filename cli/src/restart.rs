@@ -13,12 +13,10 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{self, Command};
 
+use redquorum::environment::job::RESTARTED;
+
 use crate::exit::Exit;
 use crate::signals;
-
-/// The variable with the pid of the restarted process. The same name, followed by an argument's
-/// index, has that argument.
-const RESTARTED: &str = "REDQUORUM_RESTARTED";
 
 /// How the schemes of the masters' URLs end.
 const SCHEMES: [&str; 5] = ["redis", "rediss", "valkey", "valkeys", "unix"];

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use redquorum::environment::job::{FENCING_TOKEN, HELD, LOCK, PERMIT};
 use redquorum::{
     Config, Fault, LeaseHandle, LockError, LockKind, Redlock, Request, Risk, RoundReport, Wait,
 };
@@ -12,9 +13,7 @@ use redquorum::{
 use crate::events::{self, Warning};
 use crate::exit::{Exit, TAKEN};
 use crate::held::Held;
-use crate::job::{
-    self, FENCING_TOKEN, FinishedJob, Job, Limits, PERMIT, ProgramEnd, Release, SignalTarget,
-};
+use crate::job::{self, FinishedJob, Job, Limits, ProgramEnd, Release, SignalTarget};
 use crate::name::Name;
 use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
@@ -425,10 +424,8 @@ impl Run {
         signals: &mut Signals,
         output: Output,
     ) -> Result<FinishedJob, Exit> {
-        let mut variables = vec![
-            ("REDQUORUM_LOCK", self.name.clone()),
-            waiting::held_tokens_variable(lease.token()),
-        ];
+        let held = waiting::held_tokens(lease.token());
+        let mut variables = vec![(LOCK, self.name.clone()), (HELD, held)];
         let token = lease.fencing_token();
         let permit = lease.permit();
         variables.extend(token.map(|token| (FENCING_TOKEN, token.to_string())));

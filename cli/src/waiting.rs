@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
+use redquorum::environment::job::HELD;
 use redquorum::{Fault, Holder, HolderInfo, Inspection, LockKind, Redlock};
 use tokio::time::{sleep, timeout};
 
@@ -13,9 +14,6 @@ use crate::locks::{FOREIGN, holder_names, master_faults};
 use crate::name::Name;
 use crate::once::OnceJob;
 use crate::output::Output;
-
-/// This variable lists the tokens of all enclosing `run` commands, without labels.
-const HELD_TOKENS_VARIABLE: &str = "REDQUORUM_HELD";
 
 /// The end of the notice that masters are in quarantine.
 const QUARANTINE_REMEDY: &str = "; the quarantine follows a start, failover or loss of data, and ends by itself; \
@@ -29,15 +27,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1200);
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The name and value of the environment variable by which a nested `run` recognises this lock.
-pub fn held_tokens_variable(token: &str) -> (&'static str, String) {
-    let outer = std::env::var(HELD_TOKENS_VARIABLE).unwrap_or_default();
-    (
-        HELD_TOKENS_VARIABLE,
-        format!("{outer} {}", without_label(token))
-            .trim()
-            .to_owned(),
-    )
+/// The value of [`HELD`], by which a nested `run` recognises this lock and those around it.
+pub fn held_tokens(token: &str) -> String {
+    let outer = std::env::var(HELD).unwrap_or_default();
+    let tokens = format!("{outer} {}", without_label(token));
+    tokens.trim().to_owned()
 }
 
 fn without_label(token: &str) -> &str {
@@ -71,7 +65,7 @@ impl WantedLock<'_> {
     /// Completes only if enclosing `run` commands block the request. Tokens are compared instead of
     /// names, because the same name on other masters or under another key prefix is another lock.
     pub async fn until_deadlocked(&self) {
-        if let Ok(outer) = std::env::var(HELD_TOKENS_VARIABLE) {
+        if let Ok(outer) = std::env::var(HELD) {
             let is_outer = |holder: &&HolderInfo| {
                 outer
                     .split(' ')

@@ -26,6 +26,7 @@ use humantime::format_duration;
 use nix::sys::signal::SigSet;
 use nix::sys::signal::Signal::{self, *};
 use nix::unistd::{Pid, getpgid, getpgrp, getpid};
+use redquorum::environment::job::{FENCING_TOKEN, PERMIT};
 use redquorum::{LeaseHandle, LossReason};
 use rustix::process::{WaitOptions, WaitStatus, wait};
 use tokio::signal::unix::{self, SignalKind};
@@ -53,11 +54,6 @@ const KILL_BEFORE_EXPIRY: Duration = Duration::from_millis(200);
 
 /// How often to check on processes whose exit sends no SIGCHLD to the supervisor.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Environment variables that only some kinds of lock set. The program must not inherit their
-/// values from an enclosing `run`.
-pub const FENCING_TOKEN: &str = "REDQUORUM_FENCING_TOKEN";
-pub const PERMIT: &str = "REDQUORUM_PERMIT";
 
 pub struct Job {
     program: Pid,
@@ -145,6 +141,7 @@ impl Job {
         let exec_failure = ExecFailurePipe::prepare(&mut command)?;
         command.args(foreground.then_some("--foreground"));
         command.args(output.json.then_some("--json"));
+        // Only some kinds of lock set the two variables, so an enclosing `run` must not supply them.
         command
             .arg("--")
             .args(program)

@@ -25,6 +25,15 @@ pub enum ConfigError {
         /// The cause and the remedy. The reason never quotes a password.
         reason: String,
     },
+    /// An environment variable begins with `REDQUORUM_`, but is no setting. It may be misspelt.
+    #[error("{name} is not a known variable; {remedy}")]
+    #[non_exhaustive]
+    UnknownVariable {
+        /// The variable, such as `REDQUORUM_PREFIX`.
+        name: String,
+        /// What to set instead. The remedy never quotes the variable's value.
+        remedy: String,
+    },
     /// A master's URL can't be used.
     #[error(transparent)]
     Url(#[from] InvalidUrl),

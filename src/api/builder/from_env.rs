@@ -24,8 +24,7 @@ impl Builder {
     ///
     /// The manual lists [the variables](crate::guide::settings). `REDQUORUM_CONFIG` names a TOML
     /// file, which can have every setting. A variable overrides the file, but `REDQUORUM_MASTERS`
-    /// does not replace the file's `sentinel` or `cluster`. An empty variable counts as unset. Other
-    /// variables are ignored, such as those that `redquorum run` gives to its program.
+    /// does not replace the file's `sentinel` or `cluster`. An empty variable counts as unset.
     ///
     /// **`REDQUORUM_CONFIG` needs the Cargo feature `config`**, which has the parser for TOML.
     /// Without the feature, this call fails if that variable is set.
@@ -45,6 +44,10 @@ impl Builder {
     /// file is missing, or neither source names a master. A key prefix with [stray
     /// characters](crate::Risk::OddPrefix) is refused here, so accept that risk in
     /// `REDQUORUM_ACCEPT_RISK` or in the file. [`build`](Self::build) checks the rest.
+    ///
+    /// [`ConfigError::UnknownVariable`] names any other variable that begins with `REDQUORUM_`. The
+    /// exceptions are those that `redquorum run` gives to its program, and those that Kubernetes or
+    /// Docker sets for a Service or a link whose name begins with `redquorum`.
     pub fn from_env() -> Result<Self, ConfigError> {
         let overrides = Overrides::from_env();
         let builder = overrides.config()?.builder();

@@ -3,7 +3,9 @@
 //! [`Builder::from_env`](crate::Builder::from_env) and the `redquorum` command both call this
 //! module, so that one env file means the same to both. It is not part of the stable API.
 
+pub mod job;
 pub mod parse;
+mod unknown;
 mod variable;
 
 use std::collections::BTreeMap;
@@ -65,8 +67,10 @@ impl Overrides {
         Some(self.0.get(&variable)?.source)
     }
 
-    /// The settings of the config file, overridden by the flags and variables.
+    /// The settings of the config file, overridden by the flags and variables. Fails if the process
+    /// has an unknown `REDQUORUM_*` variable.
     pub fn config(&self) -> Result<Config, ConfigError> {
+        unknown::check()?;
         let mut config = self.config_file()?;
         self.override_files(&mut config)?;
         let lists = self.texts(Variable::Masters)?;
