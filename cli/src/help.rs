@@ -19,10 +19,10 @@ Supervision:
   With --once, --once-per or --min-hold, a host whose limits are too low, or that lacks the
   program, leaves the job to the other hosts.
 
-  After a normal exit, background processes keep the lock, and the command names them after 2s.
-  --time-limit, a lost lock and a signal that cancels the job end them. After such a signal, the
-  command exits with 128 + the signal's number. They can't read from the terminal once the program
-  has exited.
+  After a normal exit, background processes keep the lock, also under su, setsid or nohup, and the
+  command names them after 2s. --time-limit, a lost lock and a signal that cancels the job end them.
+  After such a signal, the command exits with 128 + the signal's number. They can't read from the
+  terminal once the program has exited.
 
   After any other exit, all the job's processes, daemons too, get a second to end, then SIGTERM,
   and SIGKILL 10s later. An exit is not normal if the program:

@@ -18,7 +18,7 @@ const RUNTIME_FILES: usize = 4;
 const SIGNAL_FILES: usize = 2;
 
 /// The terminal, and the pipes to the processes that start a job.
-const JOB_FILES: usize = 6;
+const JOB_FILES: usize = 8;
 
 /// The most sentinels or cluster nodes that the library discovers besides the configured ones.
 const LEARNED_NODES: usize = 16;

@@ -104,8 +104,8 @@ pub struct Run {
     _exclusive: bool,
     /// Release the lock when the program exits, and let its background processes go on without it.
     ///
-    /// By default they keep the lock, as under flock(1). Only a daemon that starts a session of its
-    /// own, as with setsid, does not.
+    /// By default they keep the lock, as under flock(1). Only a daemon that both closes its inherited
+    /// descriptors and starts a session of its own does not.
     #[arg(long, short = 'o')]
     close: bool,
     /// Allow up to N concurrent holders (a semaphore).

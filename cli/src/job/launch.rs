@@ -4,8 +4,8 @@
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, PipeReader, PipeWriter, Read, Write};
-use std::os::fd::{AsRawFd, RawFd};
+use std::io::{self, PipeReader, PipeWriter, Write};
+use std::os::fd::RawFd;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -32,32 +32,19 @@ pub fn hidden_subcommand(subcommand: &str) -> Command {
     command
 }
 
-/// A pipe on which [`Under`] reports that it could not execute the program. An exit status would be
-/// ambiguous, because the program might exit with the same status.
-pub struct ExecFailurePipe(
-    PipeReader,
-    #[expect(dead_code, reason = "it is open for the child")] PipeWriter,
-);
-
-impl ExecFailurePipe {
-    pub fn prepare(under: &mut Command) -> io::Result<Self> {
-        let (reader, writer) = io::pipe()?;
-        ioctl_fionbio(&reader, true)?;
-        fcntl_setfd(&writer, FdFlags::empty())?;
-        under.arg(writer.as_raw_fd().to_string());
-        Ok(Self(reader, writer))
-    }
-
-    /// Whether the program could not be executed. Call it after the child has exited.
-    pub fn has_failed(&mut self) -> bool {
-        matches!(self.0.read(&mut [0]), Ok(1))
-    }
+/// A pipe whose reader never blocks, and whose writer all children inherit until it is dropped.
+pub fn inherited_pipe() -> io::Result<(PipeReader, PipeWriter)> {
+    let (reader, writer) = io::pipe()?;
+    ioctl_fionbio(&reader, true)?;
+    fcntl_setfd(&writer, FdFlags::empty())?;
+    Ok((reader, writer))
 }
 
 #[derive(Args)]
 pub struct Under {
     parent: i32,
-    /// The descriptor of the pipe that reports a failure.
+    /// The descriptor of a pipe that gets a byte if the program can't be executed. An exit status
+    /// would be ambiguous, because the program might exit with the same one.
     failures: RawFd,
     /// Become the terminal's foreground process group.
     #[arg(long)]

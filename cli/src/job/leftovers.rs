@@ -1,8 +1,10 @@
 //! Decides whether the processes that a program leaves may go on, or must be ended.
 
 use nix::sys::signal::Signal::{self, *};
+use nix::unistd::Pid;
 
 use super::SignalTarget;
+use super::process::describe;
 
 pub const WORKERS_WARNING: &str = "warning: the program has exited with 0 and left a daemon, \
     which goes on without the lock; make it stay in the foreground";
@@ -10,14 +12,17 @@ pub const WORKERS_WARNING: &str = "warning: the program has exited with 0 and le
 /// How many background processes the notice names.
 const NAMED_PROCESSES: usize = 5;
 
-/// Says which processes keep the lock, and how to avoid that.
-pub fn background_notice(processes: &[String]) -> String {
-    let mut names = processes[..processes.len().min(NAMED_PROCESSES)].join(", ");
+/// Says which processes keep the lock, if they are known, and how to avoid that.
+pub fn background_notice(mut processes: Vec<Pid>) -> String {
+    processes.sort();
+    let named = processes.iter().copied().take(NAMED_PROCESSES);
+    let mut names = Vec::from_iter(named.map(describe)).join(", ");
+    let colon = if names.is_empty() { "" } else { ": " };
     if processes.len() > NAMED_PROCESSES {
         names += &format!(" and {} more", processes.len() - NAMED_PROCESSES);
     }
     format!(
-        "the program has exited, and the lock is kept until its background processes end: {names}; \
+        "the program has exited, and the lock is kept until its background processes end{colon}{names}; \
          to release it when the program exits, use -o"
     )
 }

@@ -18,7 +18,8 @@ pub mod watchdog;
 mod witness;
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, PipeReader, Read};
+use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
@@ -34,7 +35,6 @@ use tokio::time::{Instant, sleep};
 
 pub use self::check::can_start;
 use self::control::is_interactive;
-use self::launch::ExecFailurePipe;
 pub use self::outcome::{FinishedJob, ProgramEnd};
 use self::phase::Phase;
 use self::placeholder::Placeholder;
@@ -63,7 +63,10 @@ pub struct Job {
     group: Pid,
     signal_target: SignalTarget,
     release: Release,
-    exec_failure: ExecFailurePipe,
+    /// Has a byte if the program could not be executed.
+    exec_failure: PipeReader,
+    /// The job inherits this pipe's other end, as it would inherit the lock's file from flock(1).
+    lifeline: PipeReader,
     tree: ProcessTree,
     watchdog: Watchdog,
     terminal: Terminal,
@@ -138,7 +141,11 @@ impl Job {
         let mut watchdog = Watchdog::spawn()?;
         let foreground = is_interactive() && terminal.belongs_to(getpgrp());
         let mut command = launch::hidden_subcommand("under");
-        let exec_failure = ExecFailurePipe::prepare(&mut command)?;
+        // The placeholder starts first, because it must not inherit the pipes.
+        let placeholder = Placeholder::spawn()?;
+        let (exec_failure, failure_writer) = launch::inherited_pipe()?;
+        let (lifeline, _inherited) = launch::inherited_pipe()?;
+        command.arg(failure_writer.as_raw_fd().to_string());
         command.args(foreground.then_some("--foreground"));
         command.args(output.json.then_some("--json"));
         // Only some kinds of lock set the two variables, so an enclosing `run` must not supply them.
@@ -148,7 +155,6 @@ impl Job {
             .env_remove(FENCING_TOKEN)
             .env_remove(PERMIT)
             .envs(variables.iter().cloned());
-        let placeholder = Placeholder::spawn()?;
         let group = placeholder.group();
         watchdog.watch_group(group, time_allowed(lease, ttl));
         let program = Pid::from_raw(command.process_group(group.as_raw()).spawn()?.id() as i32);
@@ -160,6 +166,7 @@ impl Job {
             signal_target,
             release,
             exec_failure,
+            lifeline,
             tree: ProcessTree::new(getpid(), watchdog.pid(), program, group),
             watchdog,
             witness: Witness::new(placeholder, terminal.exists()),
@@ -210,7 +217,7 @@ impl Job {
         let has_seen_signal = self.cancelled_by.or(self.background_cancelled_by).is_some();
         Ok(FinishedJob {
             status: status.unwrap_or(1) as u8,
-            has_started: !self.exec_failure.has_failed(),
+            has_started: !matches!(self.exec_failure.read(&mut [0]), Ok(1)),
             cancelled_by: self.witness.finish().cancellation(),
             interrupted: signal == Some(SIGINT as i32) && self.terminal.belongs_to(getpgrp()),
             caller_missed_interrupt: self.had_terminal && !has_seen_signal,

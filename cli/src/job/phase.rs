@@ -1,5 +1,6 @@
 //! The phases of a job, from its program's start until the lock may be released.
 
+use std::io::Read;
 use std::time::Duration;
 
 use nix::sys::signal::Signal::*;
@@ -82,7 +83,7 @@ impl Job {
         if self.release == Release::WithProgram {
             return Phase::Over;
         }
-        if !self.tree.has_background() {
+        if !self.has_background() {
             return self.leave_daemons();
         }
         // Shells make background processes ignore Ctrl-C, so the supervisor must get it instead.
@@ -97,7 +98,7 @@ impl Job {
         is_time_up: bool,
         signals: &mut Signals,
     ) -> Phase {
-        let is_working = self.tree.has_background();
+        let is_working = self.has_background();
         if !is_working {
             self.record_unread(signals).await;
         }
@@ -112,15 +113,18 @@ impl Job {
         } else if is_time_up {
             self.end_overdue()
         } else if notice.is_some_and(|due| due <= Instant::now()) {
-            let processes = self.tree.describe_background();
-            if !processes.is_empty() {
-                let text = leftovers::background_notice(&processes);
-                self.output.with_all_notices().notice(text);
-            }
+            let text = leftovers::background_notice(self.tree.survivors());
+            self.output.with_all_notices().notice(text);
             Phase::Background { notice: None }
         } else {
             Phase::Background { notice }
         }
+    }
+
+    /// Whether the program has left any process but *daemons*. A daemon has both closed the
+    /// descriptor that it has inherited, and started a session of its own.
+    fn has_background(&mut self) -> bool {
+        !matches!(self.lifeline.read(&mut [0]), Ok(0)) || self.tree.runs_in_session()
     }
 
     /// If a whole service is signalled, the job can end before the supervisor has read its signal.

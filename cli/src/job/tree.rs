@@ -1,8 +1,5 @@
 //! Finds and signals all processes of a job. These are the job's process group and, on Linux, the
 //! descendants that have left the group, as `timeout` and `setsid` do.
-//!
-//! A descendant that has started a session of its own, as with `setsid`, is a *daemon*, and so are
-//! its descendants. The others that outlive the program are *background processes*.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +8,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid};
 
-use super::process::{self, Process};
+use super::process::Process;
 
 pub struct ProcessTree {
     /// The ids of the job's process groups: first the program's pid, then the group in which `run`
@@ -30,8 +27,6 @@ pub struct ProcessTree {
     /// another parent, and can no longer be found among its descendants. The watchdog then needs
     /// this list to kill those that have left the groups.
     known: Vec<Process>,
-    /// A background process. While it runs, `has_background` need not look for others.
-    in_background: Option<Process>,
 }
 
 impl ProcessTree {
@@ -47,13 +42,13 @@ impl ProcessTree {
             supervisor,
             watchdog,
             known: Vec::new(),
-            in_background: None,
         }
     }
 
     /// Looks for new descendants and forgets those that have exited.
     pub fn refresh(&mut self) {
-        self.forget_unused_groups();
+        self.process_groups
+            .retain(|id| kill(*id, None) != Err(Errno::ESRCH) || has_members(*id));
         let mut to_visit: Vec<_> = self.known.drain(..).filter_map(Process::reread).collect();
         if let Some(supervisor) = self.supervisor.and_then(Process::reread) {
             // Skip children that are older than the watchdog. After `logger & exec redquorum run
@@ -104,27 +99,10 @@ impl ProcessTree {
         self.running(|_, _| true)
     }
 
-    /// Whether any background process is running. Call it after the program's exit.
-    pub fn has_background(&mut self) -> bool {
-        self.forget_unused_groups();
-        let last = self.in_background.and_then(Process::reread);
-        if last.is_some_and(|process| !process.is_zombie && self.is_background(&process)) {
-            return true;
-        }
-        let pids = self.running(Self::is_background);
-        let mut known = self.known.iter().copied();
-        self.in_background = known.find(|process| pids.contains(&process.pid));
+    /// Whether any process is still running in one of the program's sessions.
+    pub fn runs_in_session(&mut self) -> bool {
+        let pids = self.running(|tree, process| tree.sessions.contains(&process.session));
         !pids.is_empty()
-    }
-
-    pub fn describe_background(&mut self) -> Vec<String> {
-        let mut pids = self.running(Self::is_background);
-        pids.sort();
-        pids.into_iter().map(process::describe).collect()
-    }
-
-    fn is_background(&self, process: &Process) -> bool {
-        self.sessions.contains(&process.session)
     }
 
     /// The running processes among those that `counts` accepts. If `/proc` does not show a group's
@@ -163,11 +141,6 @@ impl ProcessTree {
     fn existing_groups(&self) -> impl Iterator<Item = Pid> {
         let groups = self.process_groups.iter().copied();
         groups.filter(|group| has_members(*group))
-    }
-
-    fn forget_unused_groups(&mut self) {
-        self.process_groups
-            .retain(|id| kill(*id, None) != Err(Errno::ESRCH) || has_members(*id));
     }
 }
 

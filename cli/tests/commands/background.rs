@@ -12,6 +12,9 @@ pub const NOTICE: &str = "the lock is kept until its background processes end";
 
 const JOB: &str = "sh -c 'sh idle &'";
 
+/// A signal to the job's process group misses this background process.
+const JOB_WITH_SESSION: &str = "sh -c 'setsid sh idle &'";
+
 /// Returns the background process, once `run` has said in the file `err` that it waits for it.
 async fn announced(host: &Host) -> Pid {
     let worker = host.pid("pid").await;
@@ -30,6 +33,8 @@ async fn no_job_starts_beside_a_background_process() {
         ("--shared", "timeout 1h sh idle &", 0),
         ("--permits 1", "exec timeout 1h sh -c 'sh idle &'", 0),
         ("--single-child", "exec setsid sh -c 'sh idle &'", 0),
+        ("", "setsid sh idle &", 0),
+        ("--single-child", "setsid --fork sh idle", 0),
     ];
     let check = async |(flags, script, status): (&str, &str, i32)| {
         let (host, _fleet) = Host::with_masters(1).await;
@@ -50,6 +55,81 @@ async fn no_job_starts_beside_a_background_process() {
     futures::future::join_all(cases.map(check)).await;
 }
 
+/// Whether flock(1) refuses a rival beside the worker that the script leaves.
+async fn flock_keeps_the_lock(flag: &str, script: &str) -> bool {
+    let host = Host::new(&[]);
+    host.write("job", script);
+    let line = format!("chmod a+rwx .; flock {flag} lock sh job >log 2>&1");
+    host.run(&line).await.gave(0, "");
+    let worker = host.pid("pid").await;
+    let rival = host.run("flock -n lock true").await;
+    assert!(is_running(worker));
+    rival.status != Some(0)
+}
+
+/// Whether the command refuses a rival beside the worker that the script leaves.
+async fn run_keeps_the_lock(flag: &str, script: &str) -> bool {
+    let (host, _fleet) = Host::with_masters(1).await;
+    host.write("job", script);
+    host.run("chmod a+rwx .").await.gave(0, "");
+    let run = host.start(&format!("redquorum run a {flag} -- sh job >log 2>&1"));
+    let worker = host.pid("pid").await;
+    eventually("the command exits or says why not", async || {
+        !is_running(run.pid()) || host.read("log").contains(NOTICE)
+    })
+    .await;
+    let rival = host.run("redquorum run a -n -- true").await;
+    assert!(is_running(worker));
+    host.write("stop", "");
+    assert_eq!(run.status().await, Some(0));
+    assert_matches!(rival.status, Some(0 | 75));
+    rival.status != Some(0)
+}
+
+/// Whether `flock` and the command keep the lock, in that order.
+async fn both_keep_the_lock(flag: &str, script: &str) -> (bool, bool) {
+    // A loaded machine may take long to start the worker, and until then it is like any process.
+    let script = format!("{script}\nuntil [ -s pid ]; do sleep 0.01; done");
+    tokio::join!(
+        flock_keeps_the_lock(flag, &script),
+        run_keeps_the_lock(flag, &script)
+    )
+}
+
+#[tokio::test]
+async fn a_script_keeps_its_lock_as_under_flock() {
+    let cases = [
+        ("", "sh idle &", true),
+        ("", "nohup sh idle &", true),
+        ("", "setsid sh idle &", true),
+        ("", "setsid --fork sh idle <&- >&- 2>&-", true),
+        // This is what `su -c` does.
+        ("", "setsid --wait sh -c 'sh idle &'", true),
+        ("", "bash detach sh idle &", false),
+        ("-o", "sh idle &", false),
+        ("-o", "setsid sh idle &", false),
+    ];
+    let check = async |(flag, script, keeps): (&str, &str, bool)| {
+        let both = both_keep_the_lock(flag, script).await;
+        assert_eq!(both, (keeps, keeps), "{flag} {script}");
+    };
+    futures::future::join_all(cases.map(check)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root on Linux"]
+async fn as_root_a_worker_under_su_keeps_the_lock_as_under_flock() {
+    let script = "su -s /bin/sh nobody -c 'sh idle &'";
+    assert_eq!(both_keep_the_lock("", script).await, (true, true));
+}
+
+/// Python's `subprocess` closes the descriptors of each child.
+#[tokio::test]
+async fn a_worker_that_only_closes_its_descriptors_keeps_the_lock_unlike_under_flock() {
+    let script = r#"bash -c 'for fd in {3..99}; do eval "exec $fd>&-"; done; exec sh idle' &"#;
+    assert_eq!(both_keep_the_lock("", script).await, (false, true));
+}
+
 #[tokio::test]
 async fn the_lock_is_extended_for_many_processes_and_a_few_are_named() {
     let (host, _fleet) = Host::with_masters(3).await;
@@ -64,7 +144,7 @@ async fn the_lock_is_extended_for_many_processes_and_a_few_are_named() {
 
 #[tokio::test]
 async fn a_daemon_or_the_option_close_frees_the_lock() {
-    for (flag, starter) in [("", "setsid"), ("-o", ""), ("--close", "nohup")] {
+    for (flag, starter) in [("", "bash detach"), ("-o", ""), ("--close", "setsid")] {
         let (host, fleet) = Host::with_masters(1).await;
         let job = format!("sh -c '{starter} sh idle >log 2>&1 &'");
         let line = format!("redquorum run a --ttl 1h {flag} -- {job}");
@@ -78,7 +158,7 @@ async fn a_daemon_or_the_option_close_frees_the_lock() {
 #[tokio::test]
 async fn a_zombie_in_the_group_does_not_keep_the_lock() {
     let (host, fleet) = Host::with_masters(1).await;
-    let daemon = "sh idle & echo $$ >daemon; exec setsid sleep 100";
+    let daemon = "sh idle & echo $$ >daemon; exec bash detach sleep 100";
     host.write("job", format!("sh -c '{daemon}' &"));
     let run = host.start("redquorum run a --ttl 1h -- sh job 2>err");
     let (worker, daemon) = (announced(&host).await, host.pid("daemon").await);
@@ -91,20 +171,24 @@ async fn a_zombie_in_the_group_does_not_keep_the_lock() {
 
 #[tokio::test]
 async fn the_time_limit_ends_them() {
-    let (host, fleet) = Host::with_masters(1).await;
-    let line = format!("redquorum run a --ttl 1h --time-limit 1s -- {JOB}");
-    host.run(&line).await.gave(124, "--time-limit of 1s");
-    assert_eq!(fleet[0].get("a").await, None);
+    for job in [JOB, JOB_WITH_SESSION] {
+        let (host, fleet) = Host::with_masters(1).await;
+        let line = format!("redquorum run a --ttl 1h --time-limit 1s -- {job}");
+        host.run(&line).await.gave(124, "--time-limit of 1s");
+        assert_eq!(fleet[0].get("a").await, None);
+    }
 }
 
 #[tokio::test]
 async fn a_loss_ends_them() {
-    let (host, fleet) = Host::with_masters(1).await;
-    let run = host.start(&format!("redquorum run a --ttl 1h -- {JOB} 2>err"));
-    let worker = announced(&host).await;
-    fleet[0].wipe().await;
-    assert_eq!(run.status().await, Some(74));
-    assert!(!is_running(worker));
+    for job in [JOB, JOB_WITH_SESSION] {
+        let (host, fleet) = Host::with_masters(1).await;
+        let run = host.start(&format!("redquorum run a --ttl 1h -- {job} 2>err"));
+        let worker = announced(&host).await;
+        fleet[0].wipe().await;
+        assert_eq!(run.status().await, Some(74));
+        assert!(!is_running(worker));
+    }
 }
 
 #[tokio::test]
@@ -124,14 +208,15 @@ async fn the_watchdog_ends_them_if_the_command_is_killed_or_frozen() {
 #[tokio::test]
 async fn a_signal_cancels_them_and_the_run_is_no_success() {
     let cases = [
-        (Signal::TERM, "", 143),
-        (Signal::TERM, "--single-child", 143),
-        (Signal::INT, "", 130),
+        (Signal::TERM, "", JOB, 143),
+        (Signal::TERM, "", JOB_WITH_SESSION, 143),
+        (Signal::TERM, "--single-child", JOB, 143),
+        (Signal::INT, "", JOB, 130),
     ];
-    for (signal, flag, status) in cases {
+    for (signal, flag, job, status) in cases {
         let (host, _fleet) = Host::with_disks(1).await;
         let command = format!("redquorum run a --ttl 1h --once x --until-success {flag} --");
-        let run = session::start(&host, &format!("{command} {JOB} 2>err"));
+        let run = session::start(&host, &format!("{command} {job} 2>err"));
         let worker = announced(&host).await;
         // This signal asks for a reload, and there is no program left to get it.
         run.signal(Signal::HUP);

@@ -8,9 +8,9 @@ use crate::shell::Host;
 use crate::support::process::is_running;
 use crate::support::wait::eventually;
 
-/// This worker has a session of its own, so only `run` can end it.
+/// This worker is a daemon, so only `run` can end it.
 const START_WORKER: &str = "ulimit -c 0; echo $PPID >supervisor; echo $$ >program
-    setsid sh idle worker &";
+    bash detach sh idle worker &";
 
 /// The watchdog learns of a new session only at its next scan, so this worker stays in the group.
 const START_WORKER_IN_GROUP: &str = "echo $PPID >supervisor; echo $$ >program
@@ -202,7 +202,7 @@ fn write_starter(host: &Host, traps: &str, then: &str) {
     let script = format!(
         "{traps}
         trap 'echo >>resized' WINCH
-        setsid sh -c 'echo $$ >daemon; while [ -e idle ]; do sleep 0.1; done' >/dev/null 2>&1 &
+        bash detach sh -c 'echo $$ >daemon; while [ -e idle ]; do sleep 0.1; done' >/dev/null 2>&1 &
         until [ ! -e idle -o -e stop ]; do
             [ -e next ] && rm next && {{ {then}; echo >changed; }}
             echo >looping; sleep 0.01

@@ -89,7 +89,7 @@ async fn an_ignored_signal_does_not_cancel_the_job() {
         host.write("daemon", "while [ -e daemon ]; do sleep 0.1; done");
         host.write(
             "job",
-            "trap 'echo seen >got' WINCH; setsid sh daemon & echo $! >started; . ./idle",
+            "trap 'echo seen >got' WINCH; bash detach sh daemon & echo $! >started; . ./idle",
         );
         let line = format!("env --ignore-signal={name} redquorum run a -- sh job >log 2>&1");
         let run = session::start(&host, &line);

@@ -132,14 +132,20 @@ async fn whatever_a_shell_can_start_passes_the_check() {
 }
 
 #[tokio::test]
-async fn the_program_inherits_the_open_files_of_the_command_and_no_others() {
+async fn the_program_inherits_the_open_files_of_the_command_and_one_more() {
     let (host, _fleet) = Host::with_masters(1).await;
     let list = "ls /dev/fd 7<idle";
     let direct = host.run(list).await.gave(0, "7").out;
     let under = host
         .run(&format!("redquorum run job --once a -- {list}"))
         .await;
-    assert_eq!(under.gave(0, "").out, direct);
+    let under = under.gave(0, "").out;
+    let (inherited, added): (Vec<_>, Vec<_>) = under
+        .lines()
+        .partition(|fd| direct.lines().any(|other| other == *fd));
+    assert_eq!(inherited, Vec::from_iter(direct.lines()));
+    // A script may reuse the descriptors up to 9.
+    assert_matches!(added[..], [fd] if fd.len() > 1);
 }
 
 #[tokio::test]

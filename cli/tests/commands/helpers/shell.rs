@@ -15,7 +15,8 @@ use crate::support::wait::{LIMIT, finished, until};
 pub const APPEND_ONLY: &[&str] = &["--appendonly", "yes"];
 
 /// A working directory with `config.toml`, and `idle`: `sh idle NAME` writes its pid to NAME and
-/// waits until the file `stop` appears or the directory is removed.
+/// waits until the file `stop` appears or the directory is removed. `bash detach PROGRAM` becomes
+/// the program as a daemon, which has a session of its own and only the standard descriptors.
 pub struct Host(TempDir);
 
 #[derive(Debug)]
@@ -70,6 +71,10 @@ impl Host {
         host.write(
             "idle",
             "echo $$ > ${1:-pid}; while [ -e idle -a ! -e stop ]; do sleep 0.1; done",
+        );
+        host.write(
+            "detach",
+            r#"for fd in {3..99}; do eval "exec $fd>&-"; done; exec setsid "$@""#,
         );
         host
     }

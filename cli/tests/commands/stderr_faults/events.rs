@@ -31,7 +31,7 @@ fn is_stopped(pid: Pid) -> bool {
 async fn the_program_exits() {
     for_each_fault(async |case| {
         let run = case
-            .start(WARNS_WITH_LONG_TTL, "setsid sh idle & exit 7")
+            .start(WARNS_WITH_LONG_TTL, "bash detach sh idle & exit 7")
             .await;
         assert_eq!(run.status().await, Some(7));
         assert!(!case.is_locked().await);
