@@ -49,9 +49,9 @@ Supervision:
   If stderr is blocked or full, the command drops its own messages and goes on supervising. It
   later says how many it has dropped.
 
-  A `redquorum run` inside the job exits with 75 if it asks for the same lock. It recognises the
-  lock by the environment variable REDQUORUM_HELD, which the outer command sets. If the inner
-  command runs in the background and should wait for the lock, unset that variable for it.";
+  A `redquorum run` inside the job exits with 75 if it asks for the same lock, which it recognises
+  by the variable REDQUORUM_HELD. To let it wait in the background instead, give the outer command
+  -o, and start the inner one with `env -u REDQUORUM_HELD`. Without -o, both would wait for ever.";
 
 const RUN: &str = r#"JSON:
   With --json, an error is {"error": …} on stderr. Lines of {"notice": …} may come before it. Most

@@ -154,6 +154,25 @@ async fn a_daemon_or_the_option_close_frees_the_lock() {
     }
 }
 
+#[tokio::test]
+async fn an_inner_run_that_follows_the_help_gets_the_lock_after_the_outer_one() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let help = host.run("redquorum help run").await.out;
+    let help = Vec::from_iter(help.split_whitespace()).join(" ");
+    let (flag, starter) = ("-o", "env -u REDQUORUM_HELD");
+    let advice = format!("give the outer command {flag}, and start the inner one with `{starter}`");
+    assert_contains!(help, &advice);
+
+    let inner = "redquorum run a -q -- sh -c 'echo ran >inner'";
+    host.write("job", format!("{starter} {inner} & sh idle"));
+    let outer = host.start(&format!("redquorum run a {flag} -- sh job"));
+    fleet.wait_until_queued("a", 1).await;
+    assert_eq!(host.read("inner"), "");
+    host.write("stop", "");
+    assert_eq!(outer.status().await, Some(0));
+    host.wait_for("inner", "ran").await;
+}
+
 /// The zombie's parent has become a daemon, and never reaps it.
 #[tokio::test]
 async fn a_zombie_in_the_group_does_not_keep_the_lock() {
