@@ -143,14 +143,38 @@ fn files_in(folder: &Path, extension: &str) -> Vec<PathBuf> {
     files
 }
 
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// The files in which users find samples between fences: the manual, the READMEs and the rustdoc.
+fn pages() -> Vec<PathBuf> {
+    let mut files = files_in(&root().join("docs"), "md");
+    files.extend([root().join("README.md"), root().join("cli/README.md")]);
+    files.extend(files_in(&root().join("src"), "rs"));
+    files
+}
+
+/// A key that clients reach under two prefixes has two ledgers, so neither protects it from eviction.
+#[test]
+fn no_page_puts_the_key_prefix_into_the_name_of_a_lock() {
+    for file in pages() {
+        for line in fs::read_to_string(&file).unwrap().lines() {
+            let mut calls = line
+                .split("lock(")
+                .skip(1)
+                .chain(line.split("lock_all(").skip(1));
+            let has_prefix = |call: &str| call.split(')').next().unwrap().contains("\"lock:");
+            assert!(!calls.any(has_prefix), "{file:?}: {line}");
+        }
+    }
+}
+
 /// Clients with different prefixes would not exclude each other. Ports keep their old keys.
 #[test]
 fn all_samples_but_the_ports_use_one_key_prefix() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut files = files_in(&root.join("docs"), "md");
+    let mut files = pages();
     files.retain(|page| !page.ends_with("migrating.md"));
-    files.extend([root.join("README.md"), root.join("cli/README.md")]);
-    files.extend(files_in(&root.join("src"), "rs"));
     let has_prefix = |code: &str| code.contains(r#".key_prefix("lock:")"#);
     let has_client = |code: &str| {
         let reads_prefix = code.contains("REDQUORUM_KEY_PREFIX=lock:");
@@ -172,7 +196,7 @@ fn all_samples_but_the_ports_use_one_key_prefix() {
         }
     }
     assert!(clients > 10, "only {clients} samples were found");
-    for file in files_in(&root.join("examples"), "rs") {
+    for file in files_in(&root().join("examples"), "rs") {
         let code = fs::read_to_string(&file).unwrap();
         assert!(has_prefix(&code) || !has_client(&code), "{file:?}");
     }

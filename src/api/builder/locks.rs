@@ -18,18 +18,8 @@ impl Builder {
     /// On a sharded database behind one address, the commands of several locks are combined into
     /// one script only if the prefix has a hash tag.
     ///
-    /// # Adding a prefix later
-    ///
-    /// If all clients use this library, you can add a prefix to plain locks (mutexes) without
-    /// stopping your service. That takes two rollouts. Finish the first in all clients before you
-    /// start the second.
-    ///
-    /// 1. Set no prefix yet, and make each request lock the old and future keys together:
-    ///    `lock_all(["stock:42", "lock:stock:42"])`.
-    /// 2. Set `key_prefix("lock:")`, and return to `lock("stock:42")`.
-    ///
-    /// If you use read locks, semaphores, fencing or `once`, stop all clients to change the prefix.
-    /// Finished jobs can then run again, because their markers stay under the old keys.
+    /// To add or change a prefix, **stop all clients first**. Finished jobs can then run again,
+    /// because their markers stay under the old keys.
     ///
     /// # Collisions with other data
     ///

@@ -24,8 +24,6 @@ pub enum Version {
     HandWritten,
     /// The page's code.
     Ported,
-    /// The first step to a prefix.
-    BothKeys,
     /// The page's code with a `key_prefix`.
     Prefixed,
 }
@@ -35,7 +33,6 @@ pub enum Client {
     Rslock(LockManager),
     HandWritten(MultiplexedConnection),
     Page(Redlock),
-    BothKeys(Redlock),
 }
 
 impl Client {
@@ -45,7 +42,6 @@ impl Client {
             Version::Rslock => Self::Rslock(LockManager::new(masters.to_vec())),
             Version::HandWritten => Self::HandWritten(inspect::connection(&masters[0]).await),
             Version::Ported => Self::Page(builder.build().unwrap()),
-            Version::BothKeys => Self::BothKeys(builder.build().unwrap()),
             Version::Prefixed => Self::Page(builder.key_prefix("lock:").build().unwrap()),
         }
     }
@@ -59,10 +55,6 @@ impl Client {
             }
             Self::HandWritten(master) => return by_hand(master, work).await,
             Self::Page(redlock) => page::sell(redlock, work).await,
-            Self::BothKeys(redlock) => {
-                let both = redlock.lock_all(["stock:42", "lock:stock:42"]);
-                both.hold(|_lease| work).await
-            }
         };
         match sold {
             // A busy machine can use up the wait. The rollout checks that every worker gets the
@@ -74,7 +66,7 @@ impl Client {
 
     /// Lets the releases finish, as a process does before it exits.
     pub async fn exit(self) {
-        if let Self::Page(redlock) | Self::BothKeys(redlock) = self {
+        if let Self::Page(redlock) = self {
             redlock.settled().await;
         }
     }

@@ -1,5 +1,5 @@
 //! The rollouts of `docs/migrating.md`: workers that use rslock or a hand-written lock are replaced
-//! one by one, or get a key prefix.
+//! one by one.
 
 mod client;
 mod page;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use redquorum::Fault;
 
-use self::client::Version::{BothKeys, HandWritten, Ported, Prefixed, Rslock};
+use self::client::Version::{HandWritten, Ported, Prefixed, Rslock};
 use self::workers::roll_out;
 use crate::support::client::patient;
 use crate::support::server::Server;
@@ -19,12 +19,6 @@ fn the_page_shows_the_code_that_runs_here() {
     let page = include_str!("../../../../docs/migrating.md");
     let call = ".finish_on_loss().hold(";
     assert!(page.contains(call) && include_str!("page.rs").contains(call));
-
-    let rustdoc = include_str!("../../../../src/api/builder/locks.rs");
-    let both_keys = r#"lock_all(["stock:42", "lock:stock:42"])"#;
-    for call in [both_keys, r#"key_prefix("lock:")"#] {
-        assert!(rustdoc.contains(call) && include_str!("client.rs").contains(call));
-    }
 }
 
 #[tokio::test]
@@ -54,11 +48,5 @@ async fn the_same_rollout_with_a_key_prefix_overlaps() {
 #[tokio::test]
 async fn a_hand_written_lock_is_replaced_without_an_overlap() {
     let outcome = roll_out(1, &[HandWritten, Ported]).await;
-    assert_eq!((outcome.overlaps, outcome.lost_updates), (0, 0));
-}
-
-#[tokio::test]
-async fn a_prefix_is_added_in_two_rollouts_without_an_overlap() {
-    let outcome = roll_out(3, &[Ported, BothKeys, Prefixed]).await;
     assert_eq!((outcome.overlaps, outcome.lost_updates), (0, 0));
 }
