@@ -47,6 +47,7 @@ const HELP: &str = "\
 
 Examples:
   export REDQUORUM_MASTERS=redis://127.0.0.1:6379   # separate several URLs with commas
+  export REDQUORUM_KEY_PREFIX=lock:                 # the same in all clients
   redquorum run report -- echo hello                # wait for the lock, run, and release
   redquorum run report -n -- echo hello             # skip the job if the lock is held
 
@@ -72,6 +73,7 @@ enum Command {
     ///
     /// Examples:
     ///   export REDQUORUM_MASTERS=redis://127.0.0.1:6379
+    ///   export REDQUORUM_KEY_PREFIX=lock:                  # the same in all clients
     ///   redquorum run report -- echo hello                 # wait for the lock
     ///   redquorum run report -n -- echo hello              # skip the job if the lock is held
     ///   redquorum run report --once-per 1d -- echo hello   # run on one host, once a day

@@ -186,7 +186,14 @@ fn all_samples_but_the_ports_use_one_key_prefix() {
         for sample in text.split("```").skip(1).step_by(2) {
             if has_client(sample) && !sample.contains(".memory_masters(") {
                 assert!(has_prefix(sample), "{file:?}: {sample}");
+                let prefixes = sample.matches(".key_prefix(").count();
+                assert_eq!(prefixes, 1, "{file:?}: {sample}");
                 clients += 1;
+            }
+            if sample.contains("\nmasters = [") || sample.contains(r#""masters": ["#) {
+                let settings = [r#"key-prefix = "lock:""#, r#""key-prefix": "lock:""#];
+                let is_set = settings.iter().any(|setting| sample.contains(setting));
+                assert!(is_set, "{file:?}: {sample}");
             }
             if sample.contains("redquorum run ") {
                 let settings = ["--key-prefix lock:", "REDQUORUM_KEY_PREFIX=lock:"];
@@ -199,5 +206,40 @@ fn all_samples_but_the_ports_use_one_key_prefix() {
     for file in files_in(&root().join("examples"), "rs") {
         let code = fs::read_to_string(&file).unwrap();
         assert!(has_prefix(&code) || !has_client(&code), "{file:?}");
+    }
+}
+
+/// Users copy a sample whole, and an accepted risk lifts a refusal.
+#[test]
+fn only_the_samples_that_need_to_accept_a_risk_do() {
+    let needed = [
+        // These two show how to accept a risk. Neither risk can give a lock two holders.
+        ("cli.md", r#"accept-risk = ["persistence"]"#),
+        ("risks.rs", ".accept_risk(Risk::Calendar)"),
+        // A port has `max_pause`, and would never pass the check.
+        ("migrating.md", "--accept-risk max-pause"),
+    ];
+    let check = |file: &Path, sample: &str| {
+        let mut sample = sample.to_owned();
+        for (_, words) in needed.iter().filter(|(name, _)| file.ends_with(name)) {
+            sample = sample
+                .replace(&format!("{words}\n"), "")
+                .replace(&format!("{words} "), "");
+        }
+        let sample = sample.to_lowercase().replace('_', "-");
+        assert!(!sample.contains("accept-risk"), "{file:?}: {sample}");
+    };
+    for file in pages() {
+        let text = fs::read_to_string(&file).unwrap();
+        // A block of plain text quotes a message, unless it is a cron table.
+        let is_input = |block: &&str| !block.starts_with("text") || block.contains(" * * ");
+        for sample in text.split("```").skip(1).step_by(2).filter(is_input) {
+            check(&file, sample);
+        }
+    }
+    for (folder, extension) in [("examples", "rs"), ("docs", "rs"), ("docs", "service")] {
+        for file in files_in(&root().join(folder), extension) {
+            check(&file, &fs::read_to_string(&file).unwrap());
+        }
     }
 }

@@ -28,8 +28,7 @@ impl Builder {
     /// let redlock = Redlock::builder()
     ///     .key_prefix("lock:")
     ///     .masters(["redis://10.0.0.1"])
-    ///     .key_prefix("my locks:") // all clients have this space
-    ///     .accept_risk(Risk::OddPrefix)
+    ///     .accept_risk(Risk::Calendar) // a job's period really is 30 days, and not a month
     ///     .build()?;
     /// # Ok::<_, redquorum::ConfigError>(())
     /// ```

@@ -38,7 +38,6 @@ impl Builder {
     /// let redlock = Redlock::builder()
     ///     .key_prefix("lock:")
     ///     .masters(["redis://10.0.0.1"])
-    ///     .key_prefix("lock:")
     ///     .credentials(|server| async move {
     ///         let login = Credentials::new(iam_token(&server.host).await?).username("app");
     ///         Ok::<_, std::io::Error>(login.expires_in(Duration::from_secs(900)))

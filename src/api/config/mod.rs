@@ -26,6 +26,7 @@ use crate::settings::{Retry, Wait};
 /// let config: redquorum::Config = serde_json::from_str(
 ///     r#"{
 ///         "masters": ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"],
+///         "key-prefix": "lock:",
 ///         "wait": "30s"
 ///     }"#,
 /// )?;
