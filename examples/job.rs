@@ -15,14 +15,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 use redquorum::blocking::block_on;
-use redquorum::{Outcome, Redlock, RunHandle};
+use redquorum::{Builder, Outcome, Redlock, RunHandle};
 
 fn main() -> anyhow::Result<()> {
     let path = PathBuf::from(std::env::args_os().nth(1).context("usage: job FILE")?);
-    let masters = std::env::var("REDQUORUM_MASTERS").context("set REDQUORUM_MASTERS")?;
     // Cron won't start it again today, so it outwaits an outage too.
-    let builder = Redlock::builder().wait(Duration::from_secs(3600));
-    let redlock = block_on(builder.masters([masters]).key_prefix("lock:").connect())?;
+    let builder = Builder::from_env()?.wait(Duration::from_secs(3600));
+    let redlock = block_on(builder.key_prefix("lock:").connect())?;
     let result = daily(&redlock, &path);
     // A release that is not confirmed changes nothing about the job's result.
     if let Err(error) = block_on(redlock.drain(Duration::from_secs(5))) {

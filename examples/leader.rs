@@ -10,15 +10,13 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use redquorum::{LeaseHandle, Redlock};
+use redquorum::{Builder, LeaseHandle, Redlock};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let name = std::env::args().nth(1).context("usage: leader NAME")?;
-    let masters = std::env::var("REDQUORUM_MASTERS").context("set REDQUORUM_MASTERS")?;
-    let redlock = Redlock::builder()
-        .masters([masters])
+    let redlock = Builder::from_env()?
         .key_prefix("lock:")
         .owner(&name) // `redquorum who worker --key-prefix lock:` shows it
         .connect()

@@ -10,20 +10,18 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use redquorum::{Redlock, Retry};
+use redquorum::{Builder, Retry};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init(); // logs why a request waits for the masters
-    let masters = std::env::var("REDQUORUM_MASTERS").context("set REDQUORUM_MASTERS")?;
 
     // Each pause is random, up to a bound that doubles: 50 ms, 100 ms, and then 200 ms.
     let retry = Retry::default()
         .attempts(10)
         .base(Duration::from_millis(50))
         .cap(Duration::from_millis(200));
-    let redlock = Redlock::builder()
-        .masters([masters])
+    let redlock = Builder::from_env()?
         .key_prefix("lock:")
         .quorum(3)
         // The clocks may drift apart by 1 % of the TTL, plus 2 ms.
