@@ -1,20 +1,30 @@
 //! Locks that are acquired, extended and released by name, without a guard.
 //!
-//! The guard of each lock is in a *slot*. A table leads from the name to the slot, and a task on the
-//! library's thread empties the slot some time after the lock has expired. That task keeps the guard
-//! alive even if the table is dropped.
+//! The guard of each lock is in a *slot*. A table leads from the name to its acquisitions that were
+//! never released, and each release is matched to one of them. A task on the library's thread empties
+//! the slot some time after the lock has expired. That task keeps the guard alive even if the table
+//! is dropped.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use tokio::task::AbortHandle;
+use tokio::task::{self, AbortHandle};
 use tokio::time::sleep;
 
 use crate::core::Moment;
 use crate::runtime::mutex::lock;
 use crate::{ExtendError, Guard, LockError, Redlock, ReleaseError};
+
+/// For this long after a lock has expired, a release of unknown origin counts as its holder's.
+const LATE_RELEASE_EXPECTED: Duration = Duration::from_secs(60);
+
+/// For this long after its guard was dropped, a call by the task of an expired lock is recognised.
+const TASK_REMEMBERED: Duration = Duration::from_secs(600);
+
+/// The most acquisitions of one name that are remembered.
+const MOST_UNRELEASED: usize = 64;
 
 /// Locks that are acquired in one place, and extended or released by name in another. Use this type
 /// to [port](crate::guide::migrating) a module that is built on `SET NX EX`. New code is safer with a
@@ -39,23 +49,56 @@ use crate::{ExtendError, Guard, LockError, Redlock, ReleaseError};
 /// As with `SET NX EX`, **a lock lasts for its TTL unless you extend or release it**. Dropping this
 /// value or ending the process does not release it, and a [`drain`](Redlock::drain) does not wait
 /// for it. A lock that you leave to expire is not logged as lost, unless you extend or release it
-/// within one more TTL. After that time, its name is forgotten.
+/// within one more TTL.
 ///
-/// All clones are one holder, and another `NamedLocks` is another holder. So if a task outlasts its
-/// lock, and another task then acquires that name through a clone, **the first task's `release`
-/// frees the second task's lock**. A guard has no such risk.
+/// A task may outlast its lock while another acquires the same name through a clone. A name does not
+/// say whose lock is meant, so these rules keep the late call from affecting the new lock:
+///
+/// - A call from a tokio task that has acquired the name refers to that task's lock. The task is
+///   remembered for one TTL and ten minutes after its lock has expired.
+/// - Otherwise, or if one task has acquired the name twice, a release refers to the lock that has
+///   expired unreleased, if that was less than a minute ago. So after a missing release, **locks of
+///   that name can stay for their whole TTL during that minute**. Such an extension refers to the
+///   latest lock.
+///
+/// A call that comes later than that can affect another task's lock. A guard has no such risk.
 #[derive(Clone)]
 pub struct NamedLocks {
     redlock: Redlock,
     table: Arc<Table>,
 }
 
-type Table = Mutex<HashMap<Box<[u8]>, Entry>>;
+/// The acquisitions of each name, oldest first. All but the last have expired.
+type Table = Mutex<HashMap<Box<[u8]>, Vec<Acquisition>>>;
 
-struct Entry {
+struct Acquisition {
     slot: Arc<Slot>,
+    /// The task that has called `acquire`.
+    task: Option<task::Id>,
+    /// Until then, a release of unknown origin may come from this holder.
+    expected_until: Moment,
     /// The task that runs [`forget_later`].
     forgetting: AbortHandle,
+}
+
+/// The positions of the acquisitions that the current task may mean: its own, or else all.
+fn meant_by_caller(all: &[Acquisition]) -> Vec<usize> {
+    let caller = task::try_id();
+    let has_own = all.iter().any(|each| each.task == caller);
+    let is_meant = |position: &usize| !has_own || all[*position].task == caller;
+    (0..all.len()).filter(is_meant).collect()
+}
+
+/// Removes the acquisition that a release refers to. In doubt, that is one that has expired.
+fn take_released(all: &mut Vec<Acquisition>, now: Moment) -> Option<Acquisition> {
+    let meant = meant_by_caller(all);
+    let latest = *meant.last()?;
+    let is_expected = |position: &usize| now < all[*position].expected_until;
+    let position = meant.into_iter().find(is_expected).unwrap_or(latest);
+    // If the former holder never calls, this was the latest holder's release. Expecting that one
+    // for any longer would pass the doubt on from each holder to the next, for ever.
+    all[latest].expected_until = all[latest].expected_until.min(all[position].expected_until);
+    Some(all.remove(position))
 }
 
 /// Empty once the lock is released or forgotten. The mutex makes both wait for an extension that is
@@ -98,14 +141,21 @@ impl NamedLocks {
         let runtime = guard.lease_state().claim().background_runtime();
         let forget_at = time_to_forget(&guard, ttl);
         let slot = Arc::new(Slot::new(Some(Held { guard, forget_at })));
-        let task = forget_later(name.into(), slot.clone(), Arc::downgrade(&self.table));
+        let forgetting = forget_later(name.into(), slot.clone(), Arc::downgrade(&self.table));
         // The task must not look for its entry before that exists.
         let mut table = lock(&self.table);
-        let forgetting = runtime.spawn(task).abort_handle();
-        let expired = table.insert(name.into(), Entry { slot, forgetting });
+        let all = table.entry(name.into()).or_default();
+        all.reserve_exact(1);
+        all.push(Acquisition {
+            slot,
+            task: task::try_id(),
+            expected_until: self.now().after(ttl).after(LATE_RELEASE_EXPECTED),
+            forgetting: runtime.spawn(forgetting).abort_handle(),
+        });
+        let oldest = (all.len() > MOST_UNRELEASED).then(|| all.remove(0));
         // No guard may be dropped under the mutex (S28).
         drop(table);
-        drop(expired);
+        oldest.inspect(|oldest| oldest.forgetting.abort());
         Ok(())
     }
 
@@ -123,8 +173,9 @@ impl NamedLocks {
         name: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<Duration, ExtendError> {
-        let table = || lock(&self.table);
-        let slot = table().get(name.as_ref()).map(|entry| entry.slot.clone());
+        let name = name.as_ref();
+        let latest = |all: &Vec<Acquisition>| Some(all[meant_by_caller(all).pop()?].slot.clone());
+        let slot = lock(&self.table).get(name).and_then(latest);
         let slot = slot.unwrap_or_default();
         let Some(held) = &mut *slot.lock().await else {
             let (elapsed, report) = Default::default();
@@ -132,11 +183,16 @@ impl NamedLocks {
         };
         let remaining = held.guard.extend(ttl).await?;
         held.forget_at = held.forget_at.max(time_to_forget(&held.guard, ttl));
+        let mut table = lock(&self.table);
+        let mut all = table.get_mut(name).into_iter().flatten();
+        if let Some(own) = all.find(|each| Arc::ptr_eq(&each.slot, &slot)) {
+            own.expected_until = self.now().after(ttl).after(LATE_RELEASE_EXPECTED);
+        }
         Ok(remaining)
     }
 
-    /// Releases the lock, and returns whether this holder had it until now. The call never frees
-    /// another holder's lock. See [`Guard::release`] for details and panics.
+    /// Releases the lock, and returns whether this holder had it until now. A release that may be that
+    /// of a [former holder](Self) frees nothing, and returns `false`. See [`Guard::release`] for details and panics.
     ///
     /// # Errors
     ///
@@ -148,7 +204,8 @@ impl NamedLocks {
     /// If the future is dropped after its first poll, the lock is released in the background.
     #[doc(alias = "unlock")]
     pub async fn release(&self, name: impl AsRef<[u8]>) -> Result<bool, ReleaseError> {
-        let Some(entry) = lock(&self.table).remove(name.as_ref()) else {
+        let take = |all: &mut _| take_released(all, self.now());
+        let Some(entry) = remove(&self.table, name.as_ref(), take) else {
             return Ok(false);
         };
         entry.forgetting.abort();
@@ -161,6 +218,25 @@ impl NamedLocks {
             Err(error) => Err(error),
         }
     }
+
+    fn now(&self) -> Moment {
+        self.redlock.coordinator.clock.now()
+    }
+}
+
+/// Removes the acquisition that `take` chooses, and the name with its last one.
+fn remove(
+    table: &Table,
+    name: &[u8],
+    take: impl FnOnce(&mut Vec<Acquisition>) -> Option<Acquisition>,
+) -> Option<Acquisition> {
+    let mut table = lock(table);
+    let all = table.get_mut(name)?;
+    let taken = take(all);
+    if all.is_empty() {
+        table.remove(name);
+    }
+    taken
 }
 
 impl fmt::Debug for NamedLocks {
@@ -181,7 +257,7 @@ fn now(guard: &Guard) -> Moment {
     guard.lease_state().masters().clock.now()
 }
 
-/// Drops the guard of a lock that is never released, and removes its name from the table.
+/// Drops the guard of a lock that is never released, and later removes it from the table.
 async fn forget_later(name: Box<[u8]>, slot: Arc<Slot>, table: Weak<Table>) {
     let time_left = |held: &Held| held.forget_at.since(now(&held.guard));
     loop {
@@ -194,12 +270,11 @@ async fn forget_later(name: Box<[u8]>, slot: Arc<Slot>, table: Weak<Table>) {
         drop(held);
         sleep(left).await;
     }
+    if table.strong_count() > 0 {
+        sleep(TASK_REMEMBERED).await;
+    }
     if let Some(table) = table.upgrade() {
-        let mut table = lock(&table);
-        // The name may have been acquired again, and then has another slot.
-        let is_own = |entry: &Entry| Arc::ptr_eq(&entry.slot, &slot);
-        if table.get(&name).is_some_and(is_own) {
-            table.remove(&name);
-        }
+        let is_own = |each: &mut Acquisition| Arc::ptr_eq(&each.slot, &slot);
+        remove(&table, &name, |all| all.extract_if(.., is_own).next());
     }
 }

@@ -149,7 +149,7 @@ async fn names_that_are_never_released_are_forgotten() {
         locks.acquire(name.to_string(), TTL).await.unwrap();
     }
     assert_contains!(format!("{locks:?}"), "names: 100,");
-    sleep(2 * TTL + ms(10)).await;
+    sleep(2 * TTL + ms(600_010)).await;
     assert_contains!(format!("{locks:?}"), "names: 0,");
 }
 
@@ -175,4 +175,62 @@ async fn a_release_that_is_cancelled_behind_an_extension_still_frees_the_lock() 
     assert_matches!((extended, released), (Ok(_), Err(_)));
     sleep(ms(200)).await;
     assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_one_task_a_release_that_may_be_a_former_holder_s_frees_nothing() {
+    for (ttl, overrun, formers) in [
+        (TTL, ms(1), 1),
+        (ms(200), ms(50_000), 1),
+        (ms(200), ms(1), 5),
+    ] {
+        let [locks, _] = two_processes(&masters::<1>()).await;
+        for _ in 0..formers {
+            locks.acquire(KEY, ttl).await.unwrap();
+            sleep(ttl + overrun).await;
+        }
+        locks.acquire(KEY, TTL).await.unwrap();
+        for _ in 0..formers {
+            assert!(!locks.release(KEY).await.unwrap());
+            assert!(is_busy(&locks).await);
+        }
+        locks.extend(KEY, TTL).await.unwrap();
+        assert!(locks.release(KEY).await.unwrap());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_has_outlasted_its_lock_neither_extends_nor_frees_a_later_one() {
+    for overrun in [ms(1_000), ms(500_000)] {
+        let [locks, _] = two_processes(&masters::<1>()).await;
+        let late = locks.clone();
+        let late = tokio::spawn(async move {
+            late.acquire(KEY, ms(1_000)).await.unwrap();
+            sleep(ms(1_000) + overrun).await;
+            assert!(is_lost(&late).await);
+            assert!(!late.release(KEY).await.unwrap());
+        });
+        // The other tasks are not held up by the release that is still to come.
+        sleep(ms(1_100)).await;
+        locks.acquire(KEY, TTL).await.unwrap();
+        assert!(locks.release(KEY).await.unwrap());
+        locks.acquire(KEY, 10 * TTL).await.unwrap();
+        late.await.unwrap();
+        assert!(is_busy(&locks).await);
+        assert!(locks.release(KEY).await.unwrap());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_missing_release_does_not_disable_all_later_ones() {
+    let [locks, _] = two_processes(&masters::<1>()).await;
+    let ttl = ms(10_000);
+    locks.acquire(KEY, ttl).await.unwrap();
+    let mut freed = Vec::new();
+    for _ in 0..10 {
+        sleep(ttl + ms(100)).await;
+        locks.acquire(KEY, ttl).await.unwrap();
+        freed.push(locks.release(KEY).await.unwrap());
+    }
+    assert_eq!(freed, [[false; 6].as_slice(), &[true; 4]].concat());
 }
