@@ -126,8 +126,12 @@ impl Drop for Claim {
         if self.masters.is_forked() {
             // A thread of the parent may have had the queue locked when this process was forked.
             mem::forget(self.sent_mut().place.take())
-        } else {
-            drop(self.release_once())
+        } else if let Some(mut release) = self.release_once() {
+            // Keys on a minority keep nobody out, so they are not worth a slow exit.
+            let keys = release.state.pending.may_have_key.len();
+            if self.masters.settings.quorum.is_blocked_by(keys) {
+                release.delay_exit();
+            }
         }
     }
 }
