@@ -2,7 +2,7 @@
 
 use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
-use crate::api::kind::Kind;
+use crate::api::kind::{Kind, hand_out};
 use crate::api::request::Request;
 use crate::api::section::{HoldError, merge_errors, run_and_release, run_as_task, spawn_section};
 use crate::error::LockError;
@@ -196,7 +196,7 @@ impl<K: Kind> Request<K> {
     /// As for the [request](Self).
     #[doc(alias("try_lock", "try_acquire"))]
     pub async fn try_once(self) -> Result<K::Guard, LockError> {
-        self.wait(Wait::No).execute().await
+        self.wait(Wait::No).execute().await.inspect(hand_out)
     }
 
     /// Like [`run`](Self::run), with the same errors, but spawns the section as a task once the

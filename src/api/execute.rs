@@ -16,6 +16,7 @@ use crate::core::{Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::lease::target::Target;
 use crate::lease::{lengthen_to_min_hold, monitor, telemetry};
+use crate::master::Demands;
 use crate::runtime::activity::Activity;
 use crate::runtime::log::{self, in_span, text};
 use crate::runtime::sections;
@@ -77,6 +78,7 @@ impl<K: Kind> Request<K> {
             biased;
             () = cancellation => {
                 sections::record_refusal(activity);
+                activity.refusals.record();
                 Err(LockError::Shutdown)
             }
             result = in_span!(
@@ -115,7 +117,10 @@ impl<K> Request<K> {
             // Whether the keys outlive the lease, so that the lock survives a failover.
             has_margin: self.options.has_margin(),
             is_leader: self.options.is_leader,
-            leaves_key: self.options.is_job || !self.options.min_hold.is_zero(),
+            demands: Demands {
+                lasting_key: self.options.is_job || !self.options.min_hold.is_zero(),
+                order: self.options.is_fair && self.wait_limits()?.is_fair,
+            },
         })
     }
 
@@ -144,6 +149,13 @@ impl<K> Request<K> {
     /// Starts the clock of this request's wait. Returns the value that counts the time and the
     /// attempts against the request's limits. Fails if the retry policy is invalid.
     pub(crate) fn begin_wait(&self) -> Result<WaitProgress, InvalidRequest> {
+        let limits = self.wait_limits()?;
+        // `target` reports an invalid TTL, before any attempt.
+        let ttl = Ttl::new(self.options.ttl).unwrap_or(Ttl::MAX);
+        Ok(WaitProgress::begin(limits, ttl, &self.coordinator))
+    }
+
+    fn wait_limits(&self) -> Result<WaitLimits, InvalidRequest> {
         let Options {
             wait,
             retry,
@@ -152,10 +164,7 @@ impl<K> Request<K> {
             is_fair,
             ..
         } = self.options;
-        let limits = WaitLimits::new(wait, retry, max_outage, fail_if_busy, is_fair)?;
-        // `target` reports an invalid TTL, before any attempt.
-        let ttl = Ttl::new(self.options.ttl).unwrap_or(Ttl::MAX);
-        Ok(WaitProgress::begin(limits, ttl, &self.coordinator))
+        WaitLimits::new(wait, retry, max_outage, fail_if_busy, is_fair)
     }
 
     /// Applies the request's options to newly acquired locks: sets the minimum hold, and starts

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::Future;
 use std::slice;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
@@ -22,7 +23,8 @@ use crate::runtime::log;
 /// holder may rely on the lock.
 ///
 /// Dropping the guard releases the lock on all masters in the background. If the process then
-/// exits, it waits up to a second for that. To learn whether the lock was still held, call
+/// exits, it waits up to a second for that. The masters free the lock once any time that you have
+/// [reserved](Self::reserve) is over. To free it at once, and to learn whether it was still held, call
 /// [`release`](Self::release) instead.
 ///
 /// **Keep the guard in a variable.** `let _ = request.await?` and
@@ -55,6 +57,8 @@ pub struct Guard {
     /// Whether `release` has sent the release. If so, `drop` does nothing. This avoids the system
     /// call with which a release on drop checks whether the process has forked.
     is_released: bool,
+    /// The program has this guard, and works under it outside of any section.
+    is_bare: AtomicBool,
 }
 
 /// The result of a successful release: the lock was held until then.
@@ -75,6 +79,7 @@ impl Guard {
             shutdown_blocker: Some(lease.masters().users.token()),
             lease,
             is_released: false,
+            is_bare: AtomicBool::new(false),
         }
     }
 
@@ -116,9 +121,10 @@ impl Guard {
     /// # }
     /// ```
     ///
-    /// If a section is dropped unfinished, as by its caller's timeout or a drain, its lock stays
-    /// taken until the reserved time is over. In nested sections, reserve the time on each lease. A
-    /// section that returns, or a guard that is dropped, releases the lock at once.
+    /// If a guard or an unfinished section is dropped, as by its caller's timeout, a write may still be
+    /// under way. So the lock stays taken until the reserved time is over. In nested sections, reserve
+    /// the time on each lease. [`release`](Self::release) frees the lock at once, and so does a section
+    /// that returns.
     ///
     /// A write can still be delayed on its way to the resource. If a late write would do harm, make
     /// the write idempotent, or use a [fencing token](crate::Request::fenced).
@@ -148,7 +154,7 @@ impl Guard {
 
     /// Checks that at least `wanted` is left of the lease. This call is for code that can't await.
     /// Elsewhere use [`reserve`](Self::reserve), because `ensure` neither extends the lock, nor
-    /// keeps it taken if a section is dropped.
+    /// keeps it taken if the guard or the section is dropped.
     ///
     /// Even on healthy masters, an [auto-extended](crate::Request::auto_extend) lease falls to
     /// about two thirds of its TTL before each extension. So ask for half the TTL at most.
@@ -470,6 +476,11 @@ impl Guard {
         release.verdict().await;
     }
 
+    /// Records that the program gets this guard. Of several guards, one stands for all.
+    pub(crate) fn hand_out(&self) {
+        self.is_bare.store(true, Relaxed);
+    }
+
     /// Lets a shutdown end while this guard lives, for a lock that may be left to expire.
     pub(crate) fn unblock_shutdown(&mut self) {
         self.shutdown_blocker = None;
@@ -487,6 +498,11 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
+        let is_awaited = |blocker: &TaskTrackerToken| blocker.task_tracker().is_closed();
+        if *self.is_bare.get_mut() && self.shutdown_blocker.as_ref().is_some_and(is_awaited) {
+            let activity = self.lease.claim().coordinator.activity();
+            activity.refusals.record_end_of_guard();
+        }
         if !self.is_released {
             self.lease.release_in_background();
         }

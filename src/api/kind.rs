@@ -70,6 +70,11 @@ pub(crate) mod sealed {
     }
 }
 
+/// Records that the program gets these guards, and no section does.
+pub(super) fn hand_out(guards: &impl sealed::GuardSet) {
+    guards.first().hand_out();
+}
+
 impl sealed::GuardSet for Guard {
     fn into_guards(self) -> Vec<Guard> {
         vec![self]

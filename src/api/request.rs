@@ -8,7 +8,7 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use crate::api::guard::Guard;
-use crate::api::kind::{Fenceable, Fenced, Kind, Plain, Shared};
+use crate::api::kind::{Fenceable, Fenced, Kind, Plain, Shared, hand_out};
 use crate::api::permit::OneOf;
 use crate::coordinator::Coordinator;
 use crate::error::LockError;
@@ -218,7 +218,8 @@ impl Request {
     /// slow or down. [P3] has the limits, and says when other requests can overtake.
     ///
     /// A fair request takes one more round trip, because it joins the queue even if the lock is free.
-    /// The order needs scripts and pub/sub. Without them, the first fair request logs a warning.
+    /// The order needs scripts and pub/sub. A master without them refuses the request, unless you
+    /// accept [`Risk::Permissions`](crate::Risk::Permissions).
     ///
     /// `fair` has no effect on a request that does not wait, such as one with
     /// [`fail_if_busy`](Self::fail_if_busy). Only plain and [fenced](Self::fenced) locks have this
@@ -532,7 +533,7 @@ impl<K: Kind> IntoFuture for Request<K> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { self.execute().await })
+        Box::pin(async move { self.execute().await.inspect(hand_out) })
     }
 }
 

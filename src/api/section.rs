@@ -127,7 +127,7 @@ where
             // `stopping` fires at a shutdown, or when a drain is near its time limit.
             () = activity.stopping.cancelled(), if !finish_on_loss => {
                 unfinished.report_shutdown();
-                unfinished.keep_reserved();
+                unfinished.disarm();
                 return Err(HoldError::Shutdown);
             }
         }
@@ -137,8 +137,8 @@ where
         unfinished.report_shutdown();
     }
     match outcome {
-        Err((_, None)) => unfinished.keep_reserved(),
-        Ok(_) | Err((_, Some(_))) => unfinished.disarm(),
+        Err((_, None)) => unfinished.disarm(),
+        Ok(_) | Err((_, Some(_))) => unfinished.finish(),
     }
     outcome.map_err(|(reason, value)| HoldError::Lost { reason, value })
 }

@@ -19,7 +19,7 @@ use crate::settings::timing::drain_reserve;
 use crate::text::Rounded;
 
 /// [`Redlock::shutdown`] or [`Redlock::drain`] reached its time limit, or a drain found that
-/// sections were dropped.
+/// work was left unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub struct ShutdownError {
@@ -34,13 +34,17 @@ pub struct ShutdownError {
     /// The number of sections that were dropped unfinished because their runtime ended, before or
     /// during a drain. A later drain does not count these sections again. Always 0 from `shutdown`.
     pub abandoned: usize,
-    /// Whether all locks were released in time. If so, the call failed only because sections were
-    /// dropped.
+    /// The number of guards that were given up by a task whose request the drain had refused. Always 0
+    /// from `shutdown`.
+    pub refused: usize,
+    /// Whether all locks were released in time. If so, the call failed only because work was left
+    /// unfinished.
     pub is_released: bool,
 }
 
 impl fmt::Display for ShutdownError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut separator = "";
         if self.abandoned > 0 {
             write!(
                 f,
@@ -48,14 +52,23 @@ impl fmt::Display for ShutdownError {
                  runtime ends (under actix-web, before the server stops)",
                 self.abandoned
             )?;
-            if self.is_released && self.stopped == 0 {
-                return Ok(());
-            }
-            f.write_str("; also, ")?;
+            separator = "; also, ";
+        }
+        if self.refused > 0 {
+            write!(
+                f,
+                "{separator}work under a guard was refused a further lock ({}), and may be half \
+                 done; run such work as a section, which gets further locks during a drain",
+                self.refused
+            )?;
+            separator = "; also, ";
+        }
+        if self.is_released && self.stopped == 0 {
+            return Ok(());
         }
         write!(
             f,
-            "the shutdown did not finish within {}: ",
+            "{separator}the shutdown did not finish within {}: ",
             Rounded(self.limit)
         )?;
         if self.stopped > 0 {
@@ -134,6 +147,7 @@ impl Redlock {
             active: activity.users.len(),
             stopped: 0,
             abandoned: 0,
+            refused: 0,
             is_released: false,
         })
     }
@@ -180,6 +194,9 @@ impl Redlock {
     /// limit. The call also fails if a runtime has ended with an unfinished section, even before
     /// the call.
     ///
+    /// Work under a guard gets no further lock, and may then be left half done. So the call fails if
+    /// a task whose request it has refused releases or drops a guard afterwards.
+    ///
     /// Two kinds of unfinished section are logged, but don't make the call fail:
     ///
     /// - a section that your own code cancels, by a timeout, or by aborting and awaiting its task;
@@ -196,6 +213,7 @@ impl Redlock {
     pub async fn drain(&self, limit: Duration) -> Result<(), ShutdownError> {
         let activity = self.coordinator.activity();
         let stopped_before = activity.stopped.load(Ordering::SeqCst);
+        let refused_before = activity.refusals.under_guards();
         // A section is *abandoned* if it was dropped because its runtime ended. This drain also
         // reports sections that were abandoned before it began, unless an earlier drain has
         // reported them.
@@ -222,7 +240,8 @@ impl Redlock {
             .abandoned_reported
             .fetch_max(all_abandoned, Ordering::SeqCst);
         let abandoned = all_abandoned - already_reported;
-        if is_released && stopped == 0 && abandoned == 0 {
+        let refused = activity.refusals.under_guards() - refused_before;
+        if is_released && stopped == 0 && abandoned == 0 && refused == 0 {
             return Ok(());
         }
         Err(ShutdownError {
@@ -230,6 +249,7 @@ impl Redlock {
             active: if is_released { 0 } else { activity.users.len() },
             stopped,
             abandoned,
+            refused,
             is_released,
         })
     }

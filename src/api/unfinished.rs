@@ -13,8 +13,7 @@ use crate::runtime::incident::IncidentKind;
 use crate::runtime::log::log;
 
 /// A drop guard that lives while a *section*, the user's closure, runs under a lock. If this value
-/// is simply dropped, it logs that the section was dropped halfway, and keeps the section's locks
-/// taken for the time that the section has reserved.
+/// is simply dropped, it logs that the section was dropped halfway.
 ///
 /// This value borrows the locks' guards, so it is always dropped before them. `Redlock::drain`
 /// waits for all guards, so the section is reported before the drain returns.
@@ -28,25 +27,19 @@ impl<'a> UnfinishedSection<'a> {
         Self(guards)
     }
 
-    /// Call this if the section has returned. Its locks are then released at once.
-    pub(super) fn disarm(self) {
-        mem::forget(self);
+    /// Call this if the section has returned. None of its writes is under way then, so its locks need
+    /// not stay for the time that it has reserved.
+    pub(super) fn finish(self) {
+        for guard in self.0 {
+            guard.lease_state().end_reservation();
+        }
+        self.disarm();
     }
 
     /// Call this if the section is dropped for a reason that is logged elsewhere, as the loss of a
     /// lock is.
-    pub(super) fn keep_reserved(self) {
-        self.keep_locks();
-        self.disarm();
-    }
-
-    /// A write of the dropped section may still be under way, so no other holder may start before
-    /// the time that the section has reserved is over (S17).
-    fn keep_locks(&self) {
-        let leases = self.0.iter().map(Guard::lease_state);
-        for lease in leases.filter(|lease| !lease.masters().is_forked()) {
-            lease.keep_reserved();
-        }
+    pub(super) fn disarm(self) {
+        mem::forget(self);
     }
 
     /// Counts and logs a section that a shutdown or a drain has stopped.
@@ -63,7 +56,6 @@ impl<'a> UnfinishedSection<'a> {
 
 impl Drop for UnfinishedSection<'_> {
     fn drop(&mut self) {
-        self.keep_locks();
         let lease = self.0[0].lease_state();
         // Log nothing in a forked child process. The child has only dropped the future that it
         // inherited, and the section keeps running in the parent process.

@@ -12,7 +12,7 @@ use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms};
 use crate::error::LockError;
 use crate::format::token::{Label, Token};
 use crate::lease::target::Target;
-use crate::master::{Action, Command};
+use crate::master::{Action, Command, Demands};
 use crate::round::claim::Claim;
 use crate::round::replies::Replies;
 use crate::round::{self, AcceptSplitVote};
@@ -96,8 +96,8 @@ pub(crate) fn send_to_all_but(
     }
     let margin_for = take.ttl().filter(|_| target.has_margin);
     let mut command = Command::with_failover_margin(margin_for, take, target.key.clone(), token);
-    if target.leaves_key {
-        command = command.leaving_key();
+    if target.demands != Demands::default() {
+        command = command.demanding(target.demands);
     }
     // The lease counts from before the first command is sent (S2).
     let started = masters.clock.now();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -34,8 +34,6 @@ pub(crate) struct LocalQueues {
     pub(crate) join_throttle: Throttle,
     /// How many tasks poll a master.
     pub(crate) pollers: AtomicU32,
-    /// The log has said that no master can keep fair requests in order.
-    pub(crate) has_warned_of_order: AtomicBool,
 }
 
 struct QueueTable {

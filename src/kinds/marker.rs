@@ -24,7 +24,7 @@ use crate::format::token::Token;
 use crate::lease::target::Target;
 use crate::lease::telemetry::warn;
 use crate::lease::{LeaseState, restore_min_validity};
-use crate::master::{Action, Command, Fault};
+use crate::master::{Action, Command, Demands, Fault};
 use crate::round::claim::Claim;
 use crate::round::cleanup::Cleanup;
 use crate::round::explain::explain;
@@ -167,7 +167,7 @@ impl PendingMarker {
             terms: marker.terms,
             has_margin: false,
             is_leader: false,
-            leaves_key: false,
+            demands: Demands::default(),
         };
         let mut claim = attempt::send_to_all_but(marker.refused_by, &target, Action::Restore(life));
         let wait = progress.attempt_timeout();

@@ -270,9 +270,16 @@ impl LeaseState {
         status.reserved_until = status.reserved_until.max(end);
     }
 
-    /// Makes the release leave the key in place until the reserved time is over (S17). Does nothing
-    /// if the lock is lost.
-    pub(crate) fn keep_reserved(&self) {
+    /// Notes that the steps for which time was reserved are over.
+    pub(crate) fn end_reservation(&self) {
+        if !self.masters().is_forked() {
+            self.status().reserved_until = Moment::default();
+        }
+    }
+
+    /// Makes the release leave the key in place until the reserved time is over, because a write of
+    /// the holder may still be under way (S17). Does nothing if the lock is lost.
+    fn keep_reserved(&self) {
         let status = self.status();
         let end = status.reserved_until.min(status.lease.deadline());
         drop(status);
@@ -411,13 +418,14 @@ impl LeaseState {
     }
 
     /// Ends the lease and releases the lock without waiting for the replies, as when the guard is
-    /// dropped. Does nothing if the owner has released the lock already.
+    /// dropped. The key stays for any reserved time. Does nothing if the owner has released the lock.
     pub(crate) fn release_in_background(self: &Arc<Self>) {
         if self.masters().is_forked() {
             // The lock belongs to the parent. Besides, a thread of the parent may have held one of
             // our mutexes at the fork, and nobody would unlock that mutex here.
             return;
         }
+        self.keep_reserved();
         self.end(LossReason::Released);
         if let Some(mut release) = self.claim.release_once() {
             release.set_observer(self.clone());

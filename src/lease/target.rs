@@ -8,6 +8,7 @@ use super::{LeaseState, extend};
 use crate::coordinator::local_queue::Access;
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::{Lease, Terms};
+use crate::master::Demands;
 use crate::round::claim::Claim;
 use crate::round::place::Place;
 
@@ -28,8 +29,7 @@ pub(crate) struct Target<'a> {
     pub(crate) has_margin: bool,
     /// Whether the lock is that of a leader election. The token then marks its holder as a leader.
     pub(crate) is_leader: bool,
-    /// Whether a marker or a minimum hold must outlast the lock.
-    pub(crate) leaves_key: bool,
+    pub(crate) demands: Demands,
 }
 
 impl Target<'_> {
@@ -43,7 +43,7 @@ impl Target<'_> {
             terms: self.terms,
             has_margin: self.has_margin,
             is_leader: self.is_leader,
-            leaves_key: self.leaves_key,
+            demands: self.demands,
         }
     }
 

@@ -21,10 +21,18 @@ pub(crate) struct Command {
     /// The TTL of the lease. If this is set, a master that can fail over keeps the key for at least
     /// this TTL plus [`ServerParams::margin`], so the lock survives a planned failover (S22).
     lease_to_outlive: Option<Ttl>,
-    /// The command asks for the lock of a job or of a minimum hold, which leave a key behind.
-    pub(crate) leaves_key: bool,
+    pub(crate) demands: Demands,
     pub(crate) server: ServerParams,
     pub(super) encoded: Encoded,
+}
+
+/// What a request needs of a master besides its vote. A master that lacks it refuses the request.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) struct Demands {
+    /// A job's marker or a minimum hold must outlast the lock.
+    pub(crate) lasting_key: bool,
+    /// The request is fair, so the master must keep a queue.
+    pub(crate) order: bool,
 }
 
 /// The parts of a command that differ from server to server.
@@ -167,7 +175,7 @@ impl Command {
             key,
             token,
             lease_to_outlive,
-            leaves_key: false,
+            demands: Demands::default(),
             server: ServerParams::default(),
             encoded: Encoded::default(),
         })
@@ -178,10 +186,10 @@ impl Command {
         Arc::new(self.copy(self.action, server))
     }
 
-    /// A copy of this command that [leaves a key](Self::leaves_key).
-    pub(crate) fn leaving_key(&self) -> Arc<Self> {
+    /// A copy of this command with these demands.
+    pub(crate) fn demanding(&self, demands: Demands) -> Arc<Self> {
         Arc::new(Self {
-            leaves_key: true,
+            demands,
             ..self.copy(self.action, self.server.clone())
         })
     }
@@ -202,7 +210,7 @@ impl Command {
             key: self.key.clone(),
             token: self.token.clone(),
             lease_to_outlive: self.lease_to_outlive,
-            leaves_key: self.leaves_key,
+            demands: self.demands,
             server,
             encoded: Encoded::default(),
         }

@@ -38,7 +38,7 @@ pub(crate) use self::redis::{
     ConnectionTimeouts, CredentialSources, Network, RedisClient, Route, TlsFiles,
 };
 pub use self::redis::{Credentials, CredentialsRequest, InvalidUrl};
-pub(crate) use command::{Action, Command, FencedParams, LedgerParams, ServerParams};
+pub(crate) use command::{Action, Command, Demands, FencedParams, LedgerParams, ServerParams};
 pub use fault::Fault;
 pub(crate) use fault::{Diagnosis, Mistake};
 #[cfg(feature = "testing")]

@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::runtime::incident::IncidentLog;
+use crate::runtime::refusals::Refusals;
 use crate::runtime::sections;
 
 /// The live requests and guards of one `Redlock` and its clones in one process, and the state of
@@ -22,6 +23,7 @@ pub(crate) struct Activity {
     pub(crate) stopping: CancellationToken,
     /// How many sections were dropped, or were refused a lock, because `stopping` was cancelled.
     pub(crate) stopped: AtomicUsize,
+    pub(crate) refusals: Refusals,
     /// How many sections were dropped because their runtime ended.
     pub(crate) abandoned: AtomicUsize,
     /// How many of the `abandoned` sections a drain has already reported.

@@ -37,6 +37,7 @@ pub(crate) mod per_process;
 pub(crate) mod random;
 pub(crate) mod receipt;
 pub(crate) mod recent;
+pub(crate) mod refusals;
 pub(crate) mod scheduler;
 pub(crate) mod sections;
 #[cfg(feature = "testing")]

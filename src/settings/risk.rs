@@ -13,8 +13,8 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Risk {
-    /// The server is Garnet, Kvrocks or an active replica of KeyDB. It may grant a lock twice, or
-    /// let a lock destroy other data. Such a master is refused.
+    /// The server is Garnet, Kvrocks, Upstash or an active replica of KeyDB. It may grant a lock twice,
+    /// or let a lock destroy other data. Such a master is refused.
     ///
     /// - Without `--lua --lua-transaction-mode`, Garnet's scripts are off or not atomic. The client
     ///   can't see these flags, so accept the risk only if you have set them. Garnet's `INFO` does
@@ -23,7 +23,7 @@ pub enum Risk {
     ///   forbids `INFO`.
     /// - On both, `SET NX` ignores keys of other types, so a lock can destroy a hash, list or set.
     ///   Give the locks a key prefix that no other data has. These servers grant no read locks.
-    /// - Two active replicas of KeyDB can grant the same lock.
+    /// - Two replicas of Upstash, or two active replicas of KeyDB, can grant the same lock.
     Atomicity,
     /// The period of [`once_every`](crate::Request::once_every) looks like some months or a year,
     /// but does not follow the calendar. Such a request is refused.
@@ -70,16 +70,23 @@ pub enum Risk {
     ///   takes `+randomkey +object`. It misses a loss if somebody has since run `CONFIG RESETSTAT`,
     ///   or changed the policy.
     Eviction,
-    /// A master has renamed `DEL`, and may be unable to restart once a lock has expired.
+    /// A master has renamed `DEL`, and may be unable to restart once a lock has expired. It is refused
+    /// if it has an append-only file.
     ///
-    /// Set `lazyfree-lazy-expire yes`, the default from Valkey 8 on, so that the append-only file
-    /// records no expiry as a `DEL`.
+    /// Set `lazyfree-lazy-expire yes`, the default from Valkey 8 on, so that the file records no
+    /// expiry as a `DEL`. A client needs `CONFIG GET` to see that setting. If you have disabled that
+    /// command too, check the setting yourself, and accept the risk.
     Expiry,
     /// An old primary may go on granting locks after a failover.
     Failover,
     /// A master's `INFO` is forbidden or lacks ids, or its address leads to several servers. A
     /// server without any id is refused if there are other masters, because it may be one of them,
     /// and would then have two votes.
+    ///
+    /// An address is refused once the client's connections have changed twice between unrelated
+    /// servers that run at the same time, and until 20 further dials have reached the same server.
+    /// A client whose connections all reach one of the servers notices nothing, and a program
+    /// without a multi-thread runtime has only one connection.
     Identity,
     /// A master's certificate is not verified.
     Insecure,
@@ -99,6 +106,7 @@ pub enum Risk {
     OddPrefix,
     /// A master forbids commands or keys that some features need. If they are the keys of
     /// [`max_pause`](crate::Builder::max_pause), [`connect`](crate::Builder::connect) refuses it.
+    /// If they are those of a lock's queue, it refuses [fair](crate::Request::fair) requests.
     ///
     /// The manual has [the ACL rules](crate::guide::servers#permissions), and those on which safety
     /// depends. Other missing permissions have these effects:

@@ -276,23 +276,20 @@ pub(crate) const REPLICA_SILENT_AFTER: Duration = secs(2);
 /// the primary lacks a replica.
 pub(crate) const ADDRESS_CHECK_SPREAD: Duration = secs(5);
 
-/// A check of the address is due at most this long after a hang began, unless the hang ends too late
-/// for that. The dial follows within half a second, and S13 allows 13 s.
-pub(crate) const ADDRESS_CHECK_AFTER_HANG_WITHIN: Duration = secs(12);
-
 /// While the primary lacks a replica, a client checks its address again and again. The interval
 /// begins at this length, which is above the time between two counts of the replicas.
-pub(crate) const FIRST_ADDRESS_RECHECK_INTERVAL: Duration = secs(6);
+pub(crate) const FIRST_ADDRESS_CHECK_INTERVAL: Duration = secs(6);
 
 /// The interval grows to this length. With a longer one, a client could stay on the old primary
-/// beyond the overlap.
-pub(crate) const LAST_ADDRESS_RECHECK_INTERVAL: Duration = ADDRESS_CHECK_AFTER_HANG_WITHIN;
+/// beyond the overlap. A check is also due this long after a hang began. The dial follows within half
+/// a second, and S13 allows 13 s.
+pub(crate) const LAST_ADDRESS_CHECK_INTERVAL: Duration = secs(12);
 
 /// The interval is longer still if all clients together would make more handshakes than this.
-pub(crate) const FLEET_RECHECKS_PER_SECOND: u32 = 20;
+pub(crate) const FLEET_CHECKS_PER_SECOND: u32 = 20;
 
 /// A replica that has been missing for this long is taken to be retired.
-pub(crate) const ADDRESS_RECHECKS_END_AFTER: Duration = secs(3_600);
+pub(crate) const ADDRESS_CHECKS_END_AFTER: Duration = secs(3_600);
 
 /// The initial interval between tries to prove that a promotion was a switchover, which lost no
 /// write.

@@ -8,40 +8,16 @@
 //! 3. It sends no attempt out of turn, as at the end of its wait. This file refuses those.
 
 use std::slice;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use tokio::time::{Instant, timeout};
 
 use super::Contender;
 use super::progress::WaitProgress;
-use crate::coordinator::Masters;
 use crate::core::Vote;
 use crate::error::report::{MasterReport, RoundReport};
 use crate::error::{LockError, as_text};
-use crate::master::Master;
 use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
-use crate::runtime::log::log;
-
-/// Warns, once for each set of connections, if the masters work but too few can keep a queue.
-pub(super) fn warn_if_unordered(masters: &Masters) {
-    let has_no_queue = |master: &Arc<dyn Master>| {
-        master.can_vote() && !master.is_connecting() && !master.keeps_queues()
-    };
-    let without_queue = masters.all.iter().filter(|master| has_no_queue(master));
-    if masters.settings.quorum.is_blocked_by(without_queue.count())
-        && !masters
-            .local_queues
-            .has_warned_of_order
-            .swap(true, Ordering::Relaxed)
-    {
-        log!(
-            WARN,
-            "fair requests are served in no order, because too few masters can wake this process: allow +subscribe +publish &redquorum:*, on servers with scripts and RESP3"
-        );
-    }
-}
 
 /// Returns the refusal for a request that is behind others. A read shows whether a quorum can vote.
 /// If not, returns `None`, and the request makes its attempt, whose error names the faults.

@@ -31,7 +31,7 @@ pub(crate) struct WaitLimits {
     /// *paced*; see `paced.rs`.
     pub(super) is_paced: bool,
     /// The request waits, and is served in order of arrival; see `fair.rs`.
-    pub(super) is_fair: bool,
+    pub(crate) is_fair: bool,
     backoff: Backoff,
 }
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::calls::{Heard, Next};
 use super::progress::WaitProgress;
 use super::watch::Watch;
-use super::{Access, Contender, Place, Trigger, fair};
+use super::{Access, Contender, Place, Trigger};
 use crate::coordinator::local_queue::{LocalQueue, Turn};
 use crate::core::{MasterSet, ReleaseRound, Vote};
 use crate::error::LockError;
@@ -149,9 +149,6 @@ impl<'a> Waiter<'a> {
             drop(slot);
             self.round_trip = replies.elapsed() + Duration::from_millis(1);
             if !is_queued {
-                if self.progress.limits.is_fair {
-                    fair::warn_if_unordered(masters);
-                }
                 place.leave_masters();
                 return is_untried.then_some(Trigger::Retry);
             }

@@ -1,8 +1,10 @@
-//! A drain lets a running section finish, even if that needs further locks.
+//! A drain lets a running section finish, even if that needs further locks. It fails if it refuses
+//! a further lock to the holder of a guard.
 
 use std::future::pending;
 
-use redquorum::{HoldError, LockError, Redlock, Wait};
+use futures::future::OptionFuture;
+use redquorum::{HoldError, LockError, Redlock, ShutdownError, Wait};
 use tokio::time::sleep;
 
 use crate::harness::on_virtual_time;
@@ -101,5 +103,37 @@ fn p4_a_drain_fails_if_a_section_waits_for_a_lock_until_the_limit() {
             let (_, stopped) = tokio::join!(outer, drain(&redlock));
             assert_eq!(stopped, 1, "{finish_on_loss}, {goes_on}");
         }
+    });
+}
+
+#[test]
+fn p4_a_drain_fails_if_it_refuses_a_lock_to_the_holder_of_a_guard() {
+    on_virtual_time(async {
+        let mut failures = Vec::new();
+        for kind in Kind::all_but(&[]).filter(|kind| kind.has_guard()) {
+            for asks_under_guard in [true, false] {
+                let redlock = client(&memory_masters());
+                let ask = |redlock: Redlock| async move {
+                    redlock.shutting_down().await;
+                    assert_matches!(redlock.lock("inner").await, Err(LockError::Shutdown));
+                };
+                // The guard is not used in the task that has acquired it.
+                let held = kind.call(&redlock, "outer").acquire(LIMIT).await.unwrap();
+                let inner = asks_under_guard.then(|| ask(redlock.clone()));
+                let work = tokio::spawn(async move {
+                    OptionFuture::from(inner).await;
+                    sleep(ms(500)).await;
+                    held.release().await.unwrap();
+                });
+                let unrelated = tokio::spawn(ask(redlock.clone()));
+                let drained = redlock.drain(ms(5_000)).await;
+                tokio::try_join!(work, unrelated).unwrap();
+                let is_told = |error: ShutdownError| error.to_string().contains("under a guard");
+                if drained.err().map(is_told) != asks_under_guard.then_some(true) {
+                    failures.push((kind, format!("{asks_under_guard}: {drained:?}")));
+                }
+            }
+        }
+        assert_none(failures);
     });
 }

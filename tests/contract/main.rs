@@ -18,6 +18,7 @@ mod extreme_values;
 mod fail_if_busy;
 mod harness;
 mod holding;
+mod interfaces;
 mod leaks;
 mod max_outage;
 mod reserved;

@@ -1,5 +1,5 @@
-//! A section that is dropped unfinished keeps its locks for the time that it has reserved, because
-//! its write may still be under way (S17).
+//! A guard or an unfinished section that is dropped keeps its locks for the time that it has reserved,
+//! because its write may still be under way (S17).
 
 use std::future::pending;
 use std::time::Duration;
@@ -125,18 +125,50 @@ fn s17_the_next_holder_waits_for_the_reserved_time_of_an_unfinished_section_only
 }
 
 #[test]
-fn s17_a_dropped_guard_and_a_section_whose_reserved_time_is_over_release_at_once() {
+fn s17_the_next_holder_waits_for_the_reserved_time_of_a_dropped_guard_only() {
+    on_virtual_time(async {
+        let mut failures = Vec::new();
+        for kind in Kind::all_but(&[Kind::MinHold]).filter(|kind| kind.has_guard()) {
+            for is_dropped in [true, false] {
+                let masters = memory_masters();
+                let held = kind
+                    .call(&client(&masters), "a")
+                    .acquire(LIMIT)
+                    .await
+                    .unwrap();
+                held.lease().reserve(RESERVED).await.unwrap();
+                let began = Instant::now();
+                let expected = if is_dropped {
+                    drop(held);
+                    RESERVED..RESERVED + ms(500)
+                } else {
+                    held.release().await.unwrap();
+                    Duration::ZERO..ms(200)
+                };
+                let next = kind.rival().call(&client(&masters), "a");
+                next.acquire(LIMIT).await.unwrap();
+                if !expected.contains(&began.elapsed()) {
+                    failures.push((kind, format!("{is_dropped}: after {:?}", began.elapsed())));
+                }
+            }
+        }
+        assert_none(failures);
+    });
+}
+
+#[test]
+fn s17_a_guard_and_a_section_whose_reserved_time_is_over_release_at_once() {
     on_virtual_time(async {
         let masters = memory_masters();
         let (redlock, next) = (client(&masters), client(&masters));
         let guard = redlock.lock("a").await.unwrap();
         guard.reserve(RESERVED).await.unwrap();
-        drop(guard);
         let holding = redlock.lock("b").hold(async |lease| {
             lease.reserve(RESERVED).await.unwrap();
             pending::<()>().await;
         });
         timeout(RESERVED + ms(100), holding).await.unwrap_err();
+        drop(guard);
         sleep(ms(10)).await;
         next.lock_all(["a", "b"])
             .try_once()

@@ -118,18 +118,3 @@ async fn a_command_that_extensions_lack_is_named_before_the_first_lock() {
         assert_eq!(log.count(server.addr(), words), 1, "{:#?}", log.lines());
     }
 }
-
-#[tokio::test]
-async fn the_first_fair_request_warns_if_no_master_can_keep_the_order() {
-    let log = Log::of_process();
-    let server = Server::start_with(&WITHOUT_SUBSCRIBE).await;
-    let redlock = client::connect(support::builder().masters([server.url()])).await;
-    let warnings = || log.lines_with("fair requests are served in no order");
-    drop(redlock.lock("a").await.unwrap());
-    assert_eq!(warnings().len(), 0);
-    for _ in 0..2 {
-        drop(redlock.lock("a").fair().await.unwrap());
-        assert_eq!(warnings().len(), 1);
-    }
-    assert!(warnings()[0].contains("&redquorum:*"));
-}

@@ -2,16 +2,21 @@
 
 use std::time::Duration;
 
-use redquorum::{Builder, Outcome, Risk, Wait};
+use redquorum::{Builder, Outcome, Redlock, Risk, Wait};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::quarantine::incomplete_info::imitated;
-use crate::support::client::{cold, connect, patient, until_health, until_unhealthy};
+use crate::support::client::{
+    cold, connect, patient, until_health, until_healthy, until_unhealthy,
+};
 use crate::support::fleet::Fleet;
 use crate::support::imitation::Imitation;
 use crate::support::kind::Kind;
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::{LONG_TTL, finished};
+use crate::support::time::SECOND;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
 use crate::support::{self, inspect};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -46,7 +51,7 @@ async fn assert_refused(builder: Builder, server: &Server, risk: Risk, cause: &s
         }
     }
     let keys = inspect::keys(&server.url()).await;
-    assert!(keys.iter().all(|key| key.ends_with(b":queue")), "{keys:?}");
+    assert!(keys.is_empty(), "{keys:?}");
 
     let redlock = builder.accept_risk(risk).connect().await.unwrap();
     redlock.lock("b").await.unwrap().release().await.unwrap();
@@ -58,6 +63,7 @@ async fn a_server_that_can_grant_a_lock_twice_or_destroy_data_is_refused() {
         (Imitation::GARNET, "--lua-transaction-mode"),
         (Imitation::KVROCKS, "can destroy a hash"),
         (Imitation::KEYDB_ACTIVE_REPLICA, "active replica"),
+        (Imitation::UPSTASH, "Upstash"),
     ] {
         let server = Server::start().await;
         let builder = support::builder().masters([imitated(&server, imitation).await]);
@@ -81,6 +87,72 @@ async fn s14_servers_without_ids_are_refused_because_two_may_be_one() {
     let builder = support::builder().masters([fleet[0].url(), alias, fleet[1].url()]);
     let (risk, cause) = (Risk::Identity, "would have two votes");
     assert_refused(builder, &fleet[0], risk, cause).await;
+}
+
+#[tokio::test]
+async fn a_server_that_could_not_restart_after_an_expiry_is_refused() {
+    let settings = "--appendonly yes --lazyfree-lazy-expire no --rename-command DEL other";
+    let server = Server::start_with(&Vec::from_iter(settings.split(' '))).await;
+    let remedy = "set lazyfree-lazy-expire yes";
+    let running = cold(patient(server.builder()));
+    until_unhealthy(&running, &[remedy]).await;
+    assert_refused(server.builder(), &server, Risk::Expiry, remedy).await;
+
+    server.run("CONFIG SET lazyfree-lazy-expire yes").await;
+    until_healthy(&running).await;
+}
+
+/// From Redis 7 on, a new user has no channels unless a rule gives it some.
+#[tokio::test]
+async fn a_fair_request_is_refused_where_it_would_be_served_in_no_order() {
+    let server = Server::start().await;
+    server.run("ACL SETUSER default resetchannels").await;
+    let builder = || patient(server.builder());
+    for redlock in [cold(builder()), connect(builder()).await] {
+        let fair = || redlock.lock("a").fair().wait(Wait::Forever);
+        let plain = finished(fair().into_future()).await.unwrap_err();
+        let fenced = finished(fair().fenced().into_future()).await.unwrap_err();
+        for error in [plain, fenced] {
+            assert!(error.is_permanent(), "{error}");
+            assert_contains!(error, "&redquorum:*", "accept the risk `permissions`");
+        }
+        redlock.lock("a").await.unwrap().release().await.unwrap();
+    }
+    let accepting = connect(builder().accept_risk(Risk::Permissions)).await;
+    drop(accepting.lock("a").fair().await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn s14_an_address_that_leads_to_two_servers_in_turn_is_refused() {
+    let fleet = Fleet::start(2).await;
+    // An uptime has whole seconds, so a younger server may have started just now.
+    eventually("the servers have run for a while", async || {
+        let uptime = fleet[1].info("server", "uptime_in_seconds").await;
+        uptime.unwrap().parse::<u64>().unwrap() >= 3
+    })
+    .await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("redis://{}", listener.local_addr().unwrap());
+    let servers = [fleet[0].addr(), fleet[1].addr()];
+    tokio::spawn(async move {
+        for server in servers.into_iter().cycle() {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let mut server = TcpStream::connect(server).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut server).await });
+        }
+    });
+
+    let builder = || Redlock::builder().masters([&url]).ttl(5 * SECOND);
+    let redlock = cold(builder());
+    redlock.masters().await;
+    let error = redlock.lock("a").wait(LIMIT).await.unwrap_err();
+    assert!(error.is_permanent(), "{error}");
+    assert_contains!(error, "several unrelated servers", "`identity`");
+    drop(redlock);
+
+    let accepting = cold(builder().accept_risk(Risk::Identity));
+    accepting.masters().await;
+    drop(accepting.lock("a").wait(LIMIT).await.unwrap());
 }
 
 #[tokio::test]
@@ -116,7 +188,7 @@ async fn a_refusal_does_not_end_a_held_lock() {
 
     // The holder still extends its lock, and puts a missing key back.
     fleet[0].run("DEL a").await;
-    support::wait::eventually("the key is back", async || {
+    eventually("the key is back", async || {
         guard.extend(LONG_TTL).await.unwrap();
         fleet[0].get("a").await.is_some()
     })

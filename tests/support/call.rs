@@ -113,6 +113,25 @@ impl Call {
         self.run_section(wait.into(), Box::new(|_| Box::pin(section)))
     }
 
+    /// Gets the lock, works under it, and releases it. Returns whether the lock was held to the end.
+    pub fn work(self, work: impl FnOnce(LeaseHandle) -> Boxed<()> + Send + 'static) -> Boxed<bool> {
+        let wait = Wait::Forever;
+        Box::pin(async move {
+            if self.kind.has_guard() {
+                let held = self.acquire(wait).await.expect("the lock");
+                work(held.lease()).await;
+                return held.release().await.is_ok();
+            }
+            let section: Section = Box::new(|lease| {
+                Box::pin(async {
+                    work(lease).await;
+                    Ok(())
+                })
+            });
+            self.run_section(wait, section).await.is_ok()
+        })
+    }
+
     /// Keeps requests like this one from getting the resource, until the result is dropped.
     pub async fn occupy(self) -> Held {
         let request = self.redlock.lock(&self.name).auto_extend();

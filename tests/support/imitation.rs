@@ -50,6 +50,10 @@ impl Imitation {
         replaced: &[("redis_build_id", "role:active-replica")],
         ..Self::without(&["role"])
     };
+    pub const UPSTASH: Self = Self {
+        replaced: &[("redis_build_id", "upstash_version:1.14.1")],
+        ..Self::REDIS
+    };
     pub const REDIS_6_0: Self = Self {
         replaced: &[("redis_version", "redis_version:6.0.9")],
         rewrite: without_new_ranges,

@@ -14,9 +14,9 @@ impl Builder {
     /// |---|---|---|
     /// | [`OddPrefix`](Risk::OddPrefix) | the configuration | [`ConfigError::OddPrefix`](crate::ConfigError::OddPrefix) |
     /// | [`Calendar`](Risk::Calendar) | the request | [`InvalidRequest::Calendar`](crate::InvalidRequest::Calendar) |
-    /// | [`Permissions`](Risk::Permissions) | in `connect`, a master whose ACL forbids the keys of [`max_pause`](Self::max_pause) | [`Fault::Unsafe`](crate::Fault::Unsafe) |
+    /// | [`Permissions`](Risk::Permissions) | in `connect`, a master whose ACL forbids the keys of [`max_pause`](Self::max_pause); one master's vote on fair requests, if it keeps no queue | [`Fault::Unsafe`](crate::Fault::Unsafe) |
     /// | [`Eviction`](Risk::Eviction) | one master's vote on jobs that run once and on minimum holds, or on all new locks if it has evicted a key that no ledger protects | [`Fault::Unsafe`](crate::Fault::Unsafe) |
-    /// | [`Atomicity`](Risk::Atomicity), [`Identity`](Risk::Identity), [`KeyPrefix`](Risk::KeyPrefix) | one master's vote on new locks | [`Fault::Unsafe`](crate::Fault::Unsafe) |
+    /// | [`Atomicity`](Risk::Atomicity), [`Expiry`](Risk::Expiry), [`Identity`](Risk::Identity), [`KeyPrefix`](Risk::KeyPrefix) | one master's vote on new locks | [`Fault::Unsafe`](crate::Fault::Unsafe) |
     ///
     /// Each error names its cause, the remedy and the risk. If the masters that are not refused are
     /// too few for a quorum, [`connect`](Self::connect) and requests fail at once. A refusal never

@@ -367,6 +367,8 @@ async fn restricted(server: &Server, lines: &[usize]) -> Redlock {
     let url = format!("redis://redquorum:password@{}", server.addr());
     // With the quarantine, a client also stores stamps and reads the configuration.
     let builder = Redlock::builder().masters([url]).key_prefix("lock:");
+    // Without `CONFIG GET`, a client can't see that a server with a renamed `DEL` is set up safely.
+    let builder = builder.accept_risk(redquorum::Risk::Expiry);
     patient(builder).wait(LIMIT).connect().await.unwrap()
 }
 

@@ -1,5 +1,7 @@
 //! An ACL that forbids a lock's queue, or some of a waiter's commands.
 
+use redquorum::Risk;
+
 use super::{denied, documented, redlock, set_user};
 use crate::support;
 use crate::support::client::{connect, patient};
@@ -111,7 +113,8 @@ async fn a_fair_process_that_may_not_publish_gets_the_lock_and_leaves_the_queue(
         .run("ACL SETUSER mute on >pw ~* &* +@all -publish")
         .await;
     let url = format!("redis://mute:pw@{}", fleet[0].addr());
-    let mute = connect(patient(support::builder().masters([url]))).await;
+    let builder = support::builder().masters([url]);
+    let mute = connect(patient(builder.accept_risk(Risk::Permissions))).await;
     let other = fleet.client().await;
     let held = other.lock("a").auto_extend().await.unwrap();
 

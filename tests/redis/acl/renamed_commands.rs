@@ -235,7 +235,10 @@ async fn after_every_feature_a_server_restarts_from_its_file_and_its_replica_agr
 async fn a_server_that_an_expiry_would_break_has_a_warning_until_its_advice_is_followed() {
     let settings = [DURABLE, &["--lazyfree-lazy-expire", "no"], &without("DEL")].concat();
     let server = Server::start_with(&settings).await;
-    let redlock = connect(patient(server.builder())).await;
+    let redlock = connect(patient(
+        server.builder().accept_risk(redquorum::Risk::Expiry),
+    ))
+    .await;
     let warnings = redlock.masters().await.warnings();
     assert!(
         warnings[0].contains("set lazyfree-lazy-expire yes"),

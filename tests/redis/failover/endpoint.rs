@@ -238,3 +238,26 @@ async fn s13_a_holder_follows_an_address_that_moves_long_after_the_promotion() {
     assert!(old.client_ids().await.is_empty());
     guard.release().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn s13_a_client_that_starts_after_the_promotion_follows_the_address_on_a_crowded_server() {
+    let (old, new) = tokio::join!(Server::start(), Server::start());
+    new.follow(&old).await;
+    new.run("REPLICAOF NO ONE").await;
+    eventually("the replica has left", async || {
+        old.info("replication", "connected_slaves").await.as_deref() == Some("0")
+    })
+    .await;
+    let mut idle = Vec::new();
+    for _ in 0..400 {
+        idle.push(TcpStream::connect(old.addr()).await.unwrap());
+    }
+    let address = Proxy::in_front_of(old.addr()).await;
+    let _redlock = client::connect(address.builder()).await;
+    address.lead_to(new.addr());
+    eventually("both connections have followed", async || {
+        let clients: String = new.ask("CLIENT LIST").await;
+        clients.matches(" sub=1 ").count() == 2
+    })
+    .await;
+}

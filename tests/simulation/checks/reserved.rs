@@ -1,4 +1,4 @@
-//! S17: if a section is dropped unfinished, nobody follows it within the time that it has reserved.
+//! S17: if a guard or an unfinished section is dropped, nobody follows it within its reserved time.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use crate::workload::lock_spec::{Kind, LockSpec};
 pub(crate) struct ReservedTimes {
     /// Until when each holder has reserved its lock, by its token.
     ends: BTreeMap<String, Duration>,
-    /// The locks of the sections that were dropped within their reserved time.
+    /// The locks of the guards and sections that were dropped within their reserved time.
     kept: Vec<KeptLock>,
 }
 
@@ -41,7 +41,7 @@ impl ReservedTimes {
         kept.any(|kept| kept.is_shared && kept.token == token)
     }
 
-    /// Until when the locks of dropped sections may stay.
+    /// Until when the locks of dropped guards and sections may stay.
     pub(crate) fn last_end(&self) -> Duration {
         let last = self.kept.iter().map(|kept| kept.until).max();
         last.unwrap_or_default()
@@ -66,14 +66,14 @@ pub(crate) fn granted(world: &World, lease: &Lease) {
     }
 }
 
-/// A section that runs. Drop this value before the section's `Relied`.
-pub(crate) struct UnfinishedSection {
+/// A section that runs, or work under a guard. Drop this value before the holder's `Relied`.
+pub(crate) struct UnfinishedWork {
     world: Rc<World>,
     lease: LeaseHandle,
     is_shared: bool,
 }
 
-impl UnfinishedSection {
+impl UnfinishedWork {
     pub(crate) fn begin(world: &Rc<World>, spec: &LockSpec, lease: LeaseHandle) -> Self {
         Self {
             world: world.clone(),
@@ -88,7 +88,7 @@ impl UnfinishedSection {
     }
 }
 
-impl Drop for UnfinishedSection {
+impl Drop for UnfinishedWork {
     fn drop(&mut self) {
         let token = self.lease.token();
         let mut reservations = self.world.reservations.borrow_mut();
@@ -97,7 +97,7 @@ impl Drop for UnfinishedSection {
             && tokio::runtime::Handle::try_current().is_ok()
             && self.lease.is_valid()
         {
-            self.world.saw("a section was dropped in its reserved time");
+            self.world.saw("a holder was dropped in its reserved time");
             let is_unlocked = self.world.leases.borrow().is_unlocked(token);
             reservations.kept.push(KeptLock {
                 key: text(self.lease.resource()),

@@ -31,6 +31,7 @@ mod several;
 mod shared;
 mod tickets;
 mod ties;
+mod unrelated_servers;
 mod waiting;
 
 use std::ops::Range;

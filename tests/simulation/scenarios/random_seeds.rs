@@ -243,7 +243,7 @@ const WANTED: &[&str] = &[
     "a warning came at its margin",
     // Reservations, and workers with a leader.
     "a holder reserved more time",
-    "a section was dropped in its reserved time",
+    "a holder was dropped in its reserved time",
     "a guard outlived the builder's TTL",
     "a limit refused a reservation",
     "a leader repeated its step",

@@ -34,7 +34,6 @@ mod ledger;
 mod liveness;
 mod parked;
 mod reconnect;
-mod replicas;
 mod sender;
 mod silence;
 pub(super) mod supervisor;

@@ -11,10 +11,10 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::address::AddressWatch;
 use super::liveness::State;
-use super::replicas::ReplicaWatch;
 use super::switchover::{self, OldPrimary};
-use super::{address, handshake, sender, silence, upkeep};
+use super::{handshake, sender, silence, upkeep};
 use crate::format::token::ClientName;
 use crate::master::redis::link::Link;
 use crate::master::redis::route::{Dialled, Pushes};
@@ -80,7 +80,7 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
             never = report_outage(link, &mut log) => never,
         };
         log!(DEBUG, master = text(link.route.address()), "connected");
-        let mut replicas = ReplicaWatch::new(link, &session, &dialled.dial, previous);
+        let mut address = AddressWatch::new(link, &session, &dialled.dial, previous);
         let session = Arc::new(session);
         let cause;
         (cause, trial) = serve_connection(
@@ -88,12 +88,12 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
             &session,
             dialled,
             &mut old_primary,
-            &mut replicas,
+            &mut address,
             &mut log,
         )
         .await;
         session.end(cause);
-        previous = Some(replicas.end(&session));
+        previous = Some(address.end(&session));
         log!(
             DEBUG,
             master = text(link.route.address()),
@@ -163,7 +163,7 @@ async fn serve_connection(
     session: &Arc<Session>,
     mut dialled: Dialled,
     old_primary: &mut Option<OldPrimary>,
-    replicas: &mut ReplicaWatch,
+    address: &mut AddressWatch,
     log: &mut VoteLog<'_>,
 ) -> (Cause, Option<Dialled>) {
     // Unconfirmed releases go before any other command (S7). After a timeout they are retried
@@ -209,10 +209,9 @@ async fn serve_connection(
             Cause::Unused
         }
         cause = upkeep::run(link, session, dialled.login) => cause,
-        never = replicas.run(link, session) => never,
         cause = silence::ping_while_silent(link, session) => cause,
         trial = silence::replacement(link, session) => return (Cause::Silent, Some(trial)),
-        trial = address::replacement(link, session) => return (Cause::AddressMoved, Some(trial)),
+        trial = address.replacement(link, session) => return (Cause::AddressMoved, Some(trial)),
         never = lasting => never,
         never = retrying => never,
         never = switchover::watch(link, session, old_primary) => never,

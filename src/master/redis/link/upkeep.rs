@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::liveness::Liveness;
 use super::{handshake, ledger};
@@ -48,7 +48,12 @@ async fn check_server(link: &Link, session: &Session) -> Cause {
     };
     let mut eviction = link.master_info.latest_eviction.subscribe();
     loop {
-        let _ = timeout(INFO_POLL_INTERVAL, eviction.changed()).await;
+        tokio::select! {
+            biased;
+            _ = eviction.changed() => {}
+            () = session.status.poll_is_due.notified() => {}
+            () = sleep(INFO_POLL_INTERVAL) => {}
+        }
         if session.status.disqualified.is_some() {
             return Cause::NotMaster;
         }

@@ -44,7 +44,7 @@ pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
     // A server or proxy without RESP3 can't wake waiters either, but no rule would mend that.
     let is_denied = |call| calls.get(call) == Some(&ServerError::DeniedCommand);
     let queues = QUEUES.iter().any(is_denied).then(|| {
-        let failure = "waiters can't be woken, and fair requests keep no order";
+        let failure = "waiters can't be woken, and fair requests are refused or keep no order";
         (failure, QUEUE_RULES.to_owned())
     });
     let renaming = if calls

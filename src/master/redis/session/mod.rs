@@ -202,7 +202,13 @@ impl Session {
         {
             return Some(Fault::no_read_locks());
         }
-        if (command.leaves_key || action == Action::ReadMarker)
+        if command.demands.order
+            && !self.has_queue_for(&command.key)
+            && let Some(fault) = self.master_info.refusal_of_order(&self.status)
+        {
+            return Some(fault);
+        }
+        if (command.demands.lasting_key || action == Action::ReadMarker)
             && let Some(fault) = self.master_info.refusal_of_lasting_key(&self.status)
         {
             return Some(fault);

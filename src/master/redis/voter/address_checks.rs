@@ -1,5 +1,5 @@
 //! What connections record in order to check whether the master's address has moved
-//! (`link/address.rs` and `link/replicas/`).
+//! (`link/address/`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::{Info, MasterInfo, ServerStatus};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::Inherited;
 use crate::runtime::random;
-use crate::settings::timing::{REDIAL_SILENT_AFTER, REPLICA_SILENT_AFTER};
+use crate::settings::timing::REPLICA_SILENT_AFTER;
 
 /// A server that has listed more replicas than this, one after another, lacks one of the first too.
 const MOST_REMEMBERED: usize = 256;
@@ -21,12 +21,7 @@ pub(crate) struct AddressChecks(Inherited<Option<Instant>>);
 
 impl AddressChecks {
     pub(crate) fn request(&self) {
-        self.request_as_of(Instant::now());
-    }
-
-    pub(crate) fn request_as_of(&self, time: Instant) {
-        let mut last = lock(&self.0);
-        *last = Some(time).max(*last);
+        *lock(&self.0) = Some(Instant::now());
     }
 
     pub(crate) fn last_requested(&self) -> Option<Instant> {
@@ -34,9 +29,29 @@ impl AddressChecks {
     }
 }
 
+/// What one `INFO` has shown of the server's replicas and clients.
+pub(crate) struct Count {
+    pub(crate) asked: Instant,
+    pub(crate) replicas: Replicas,
+    /// The connections of all programs.
+    pub(crate) connections: u32,
+    /// The channels of all programs, or their connections if the server shows no channel.
+    pub(crate) channels: u32,
+}
+
+impl Count {
+    pub(super) fn of(info: &Info, asked: Instant, took: Duration) -> Self {
+        Self {
+            asked,
+            replicas: Replicas::of(info, took),
+            connections: info.connections.try_into().unwrap_or(u32::MAX),
+            channels: info.own_connections,
+        }
+    }
+}
+
 /// The replicas of a primary, according to one `INFO`.
 #[derive(Clone, Default)]
-#[cfg_attr(test, derive(PartialEq, Eq, Hash))]
 pub(crate) struct Replicas {
     /// This includes a replica that is cut off, until `repl-timeout` has passed.
     pub(crate) listed: u64,
@@ -47,7 +62,7 @@ pub(crate) struct Replicas {
 
 impl Replicas {
     /// `took` is how long the reply took. A server that is late reads acknowledgements late too.
-    pub(super) fn of(info: &Info, took: Duration) -> Self {
+    fn of(info: &Info, took: Duration) -> Self {
         let limit = (REPLICA_SILENT_AFTER + took).as_secs();
         let lines = info.replica_lines.iter().map(|line| {
             let is_live = line.lag.is_none_or(|lag| lag < limit);
@@ -59,7 +74,7 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn live(&self) -> u64 {
+    fn live(&self) -> u64 {
         let silent = self.lines.iter().filter(|(_, is_live)| !is_live);
         self.listed.saturating_sub(silent.count() as u64)
     }
@@ -68,13 +83,6 @@ impl Replicas {
     pub(crate) fn lack_one_of(&self, before: &Self) -> bool {
         let is_lost = |line: &(_, bool)| line.1 && !self.lines.contains(line);
         self.live() < before.live() || before.lines.iter().any(is_lost)
-    }
-
-    /// Whether the server no longer lists a replica of `before`, live or not, even if another has
-    /// taken its place.
-    pub(crate) fn have_dropped_one_of(&self, before: &Self) -> bool {
-        let is_listed = |address| self.lines.iter().any(|(listed, _)| listed == address);
-        self.listed < before.listed || !before.lines.iter().all(|(address, _)| is_listed(address))
     }
 
     /// Adds the replicas that `other` lists, as live ones.
@@ -101,13 +109,6 @@ impl MasterInfo {
     /// Records that a dial which began at `dialled` has reached this server.
     pub(crate) fn record_at_address(&self, server: &ServerStatus, dialled: Instant) {
         *lock(&self.found_at_address) = server.generation.clone().zip(Some(dialled));
-        if dialled.elapsed() < REDIAL_SILENT_AFTER {
-            *lock(&self.last_prompt_check) = Some(dialled);
-        }
-    }
-
-    pub(crate) fn last_prompt_check(&self) -> Option<Instant> {
-        *lock(&self.last_prompt_check)
     }
 
     /// When the last check by any connection began, if it has reached this server.

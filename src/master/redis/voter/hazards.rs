@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::ledger::{Eviction, Ledger};
-use super::{Info, MasterInfo, ServerStatus};
-use crate::master::{Action, Fault};
+use super::{Info, MasterInfo, ServerStatus, Standing, UNRELATED_SERVERS_WARNING};
+use crate::master::{Action, Fault, Persistence};
 use crate::settings::risk::Risk;
 
 /// With `cluster`, each key gets a hash tag before it, which acts like another key prefix. So two
@@ -19,6 +19,9 @@ const MAY_VOTE_TWICE: &str = "it can't be identified, so it may be the same serv
 const EVICTS_MARKERS: &str = "it can evict any key, so it may forget that a job has run, or end a minimum hold early: set its \
     maxmemory-policy to volatile-lru or noeviction";
 
+const KEEPS_NO_ORDER: &str = "it keeps no queue for this lock, so fair requests would be served in no order: allow \
+    +subscribe +publish &redquorum:* and the queue's keys, on a server with scripts and RESP3, or remove `fair()`";
+
 impl MasterInfo {
     /// Why this server is refused, if it is.
     pub(super) fn hazard(&self, info: &Info, ledger: &Ledger) -> Option<Fault> {
@@ -30,11 +33,14 @@ impl MasterInfo {
         let protection = ledger.protection(&self.eligibility);
         let loses_locks = info.has_evicted && !protection.covers_locks();
         let eviction = info.eviction_warning(protection).filter(|_| loses_locks);
+        let breaks_file = info.persistence == Persistence::AppendOnly;
+        let expiry = info.expiry_warning.filter(|_| breaks_file);
         let hazards = [
             info.atomicity_warning().map(|text| (Risk::Atomicity, text)),
             is_lone_node.then(|| (Risk::KeyPrefix, CLUSTER_NODE_WARNING.into())),
             may_vote_twice.then(|| (Risk::Identity, MAY_VOTE_TWICE.into())),
             eviction.map(|(_, text)| (Risk::Eviction, text)),
+            expiry.map(|text| (Risk::Expiry, text.into())),
         ];
         let mut hazards = hazards.into_iter().flatten();
         let (risk, cause) = hazards.find(|(risk, _)| !self.eligibility.accepts(*risk))?;
@@ -53,14 +59,29 @@ impl MasterInfo {
         })
     }
 
+    /// The refusal of a fair request, on a server that keeps no queue for its lock.
+    pub(crate) fn refusal_of_order(&self, status: &ServerStatus) -> Option<Fault> {
+        let (risk, cause) = (Risk::Permissions, KEEPS_NO_ORDER.into());
+        let is_refused = status.disqualified.is_none() && !self.eligibility.accepts(risk);
+        is_refused.then_some(Fault::Unsafe { risk, cause })
+    }
+
     /// The server's hazard, if it rules this action out. A lock that was granted before the hazard
     /// appeared may depend on this master, so its key may still be put back.
     pub(crate) fn hazard_refusal(&self, status: &ServerStatus, action: Action) -> Option<Fault> {
-        let hazard = status.hazard.as_ref()?;
+        let hazard = match self.standing(status) {
+            Standing::Sure | Standing::InDoubt => status.hazard.clone()?,
+            Standing::Left => Fault::unreachable("its address now leads to another server"),
+            Standing::Split => Fault::Unsafe {
+                risk: Risk::Identity,
+                cause: UNRELATED_SERVERS_WARNING.into(),
+            },
+        };
         let is_refused = match action {
             Action::Restore(_) => !self.has_met_safe_server.load(Relaxed),
+            Action::Join(_) => true,
             action => action.is_part_of_attempt(),
         };
-        is_refused.then(|| hazard.clone())
+        is_refused.then_some(hazard)
     }
 }

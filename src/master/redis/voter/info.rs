@@ -29,6 +29,9 @@ const OTHER_TYPES_WARNING: &str = "its SET NX ignores keys of other types, so re
 const ACTIVE_REPLICA_WARNING: &str = "it is an active replica of KeyDB, so it and its peers can each grant the same lock: \
     use a server without active replication";
 
+const UPSTASH_WARNING: &str = "it is Upstash, whose replicas can each grant the same lock, because they agree only \
+    eventually: use another provider";
+
 const FLUSHED: &str =
     "its ledger of locks was missing, and one of its databases has been flushed or swapped";
 
@@ -70,7 +73,10 @@ pub(crate) struct Info {
     pub(super) has_coordinated_failover: bool,
     /// The server is Valkey 8 or later, where `lazyfree-lazy-expire` is on by default.
     pub(super) unlinks_by_default: bool,
+    /// Why an expiry would harm the server. `INFO` does not show that, so the caller fills it in.
+    pub(super) expiry_warning: Option<&'static str>,
     pub(super) is_garnet: bool,
+    pub(super) is_upstash: bool,
     /// The server is a KeyDB that accepts writes, and also copies those of another server.
     pub(super) is_active_replica: bool,
     /// `SET NX` succeeds although a key of another type exists. Kvrocks and Garnet 2 then destroy
@@ -228,6 +234,8 @@ impl Info {
     pub(super) fn atomicity_warning(&self) -> Option<Arc<str>> {
         if self.is_active_replica {
             Some(ACTIVE_REPLICA_WARNING.into())
+        } else if self.is_upstash {
+            Some(UPSTASH_WARNING.into())
         } else if self.is_garnet {
             Some(format!("{GARNET_WARNING}. Also, {OTHER_TYPES_WARNING}").into())
         } else {
@@ -362,7 +370,9 @@ impl Info {
                 || !fields.contains_key("master_replid2"),
             has_coordinated_failover: valkey_major >= Some(9),
             unlinks_by_default: valkey_major >= Some(8),
+            expiry_warning: None,
             is_garnet,
+            is_upstash: fields.contains_key("upstash_version"),
             is_active_replica: fields.get("role") == Some(&"active-replica"),
             ignores_other_types: is_garnet || is_kvrocks,
             is_sentinel: mode == Some(&"sentinel"),

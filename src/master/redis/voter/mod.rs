@@ -15,16 +15,16 @@ mod switchover;
 mod unrelated;
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, cmd, from_redis_value};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use self::address_checks::AddressChecks;
 pub(crate) use self::address_checks::Replicas;
+use self::address_checks::{AddressChecks, Count};
 pub(crate) use self::hazards::CLUSTER_NODE_WARNING;
 pub(crate) use self::info::Info;
 pub(crate) use self::ledger::LedgerFacts;
@@ -34,8 +34,8 @@ use self::pause::StoredPause;
 pub(crate) use self::persistence::expiry_warning;
 use self::persistence::syncs_always;
 use self::stamp::Stamp;
-use self::unrelated::OriginalPrimary;
-pub(crate) use self::unrelated::UNRELATED_SERVERS_WARNING;
+use self::unrelated::Arrivals;
+pub(crate) use self::unrelated::{Standing, UNRELATED_SERVERS_WARNING};
 use crate::core::server_clock::ServerClock;
 use crate::core::{History, Moment, Overlaps, Quarantine, Replication, Sighting, Term};
 use crate::master::redis::route::Route;
@@ -60,8 +60,6 @@ pub(crate) struct MasterInfo {
     pub(crate) address_checks: AddressChecks,
     /// The generation that the last check found at the address, and when that check began.
     found_at_address: Inherited<Option<(Arc<str>, Instant)>>,
-    /// When the last check began that has found the same server without any delay.
-    last_prompt_check: Inherited<Option<Instant>>,
     address_check_jitter: PerProcess<Mutex<Option<f64>>>,
     /// Whether any server of this master was not refused, so that it may have granted locks.
     has_met_safe_server: AtomicBool,
@@ -72,7 +70,9 @@ pub(crate) struct MasterInfo {
     route: Route,
     history: Inherited<History>,
     ledger_sighting: Inherited<ledger::Sighting>,
-    latest_original_primary: Inherited<Option<OriginalPrimary>>,
+    arrivals: Inherited<Arrivals>,
+    /// Until the address has led to a second server, no command needs to look at `arrivals`.
+    has_changed_server: AtomicBool,
 }
 
 /// What the handshake of one connection found out about the server.
@@ -90,16 +90,14 @@ pub(crate) struct ServerStatus {
     pub(crate) clock: Mutex<ServerClock>,
     /// How long a replaced primary may keep granting locks. `None` if the master can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
-    /// When the latest `INFO` was asked for, and the replicas that it has shown.
-    pub(crate) replicas: watch::Sender<(Instant, Replicas)>,
-    /// How many connections the latest `INFO` has shown.
-    pub(crate) connections: AtomicU64,
+    /// The `run_id` of a primary that has never been a replica.
+    original_primary_id: Option<Arc<str>>,
+    /// What the latest `INFO` has shown.
+    pub(crate) count: watch::Sender<Count>,
+    /// Brings the next poll of `INFO` forward.
+    pub(crate) poll_is_due: Notify,
     /// When the latest hang began from which the connection has recovered.
     pub(crate) last_hang: watch::Sender<Option<Instant>>,
-    /// The requests for an address check that concern only this connection.
-    pub(crate) address_checks: AddressChecks,
-    /// The requests that repeat such a check while a replica stays missing.
-    pub(crate) address_rechecks: AddressChecks,
     pub(crate) is_cluster_node: bool,
     /// The server's `SET NX` succeeds although a key of another type exists, such as a read lock.
     pub(crate) ignores_other_types: bool,
@@ -133,7 +131,6 @@ impl MasterInfo {
             log: MasterLog::new(route.address().clone(), &eligibility),
             address_checks: AddressChecks::default(),
             found_at_address: Inherited::default(),
-            last_prompt_check: Inherited::default(),
             address_check_jitter: PerProcess::new(),
             has_met_safe_server: AtomicBool::new(false),
             latest_eviction: watch::Sender::new(None),
@@ -142,7 +139,8 @@ impl MasterInfo {
             route,
             history: Inherited::default(),
             ledger_sighting: Inherited::default(),
-            latest_original_primary: Inherited::default(),
+            arrivals: Inherited::default(),
+            has_changed_server: AtomicBool::new(false),
         };
         master_info.lengthen_default_wait(master_info.overlaps(&Info::default()));
         master_info
@@ -211,23 +209,12 @@ impl MasterInfo {
         }
         let mut warnings = info.warnings();
         warnings.extend(info.eviction_warning(ledger.protection(&self.eligibility)));
-        let expiry = expiry_warning(connection, &info).await?;
-        warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
-        if self.has_met_unrelated_server(&info, asked) {
-            warnings.push((Topic::Identity, UNRELATED_SERVERS_WARNING.into()));
-        }
+        info.expiry_warning = expiry_warning(connection, &info).await?;
+        warnings.extend(info.expiry_warning.map(|text| (Topic::Expiry, text.into())));
         if info.is_cluster_node && self.route.slot().is_none() {
             warnings.push((Topic::KeyPrefix, CLUSTER_NODE_WARNING.into()));
         }
-        // Read the time after the replies, so that the server is at least as old as they report.
-        let mut status = self.record_server(
-            info,
-            stamp,
-            pause,
-            ledger,
-            address,
-            self.eligibility.clock.now(),
-        )?;
+        let mut status = self.record_server(info, stamp, pause, ledger, address, asked)?;
         // The stamp is an earlier reading of the server's clock, made by the client that stored it.
         self.record_time(&server, stamp.map(|stamp| stamp.first), None);
         self.record_time(&server, server.time, Some(asked));
@@ -240,16 +227,6 @@ impl MasterInfo {
         Ok(status)
     }
 
-    /// Records the server, and returns whether a fixed address has led to an unrelated one before.
-    fn has_met_unrelated_server(&self, info: &Info, asked: Moment) -> bool {
-        let now = self.eligibility.clock.now();
-        let found = OriginalPrimary::of(info, asked, now).filter(|_| self.route.group.is_none());
-        found.is_some_and(|found| {
-            let earlier = lock(&self.latest_original_primary).replace(found.clone());
-            earlier.is_some_and(|earlier| earlier.ran_beside(&found, now))
-        })
-    }
-
     /// Whether the connected server still has the data and the failover topology in `status`.
     pub(crate) async fn is_unchanged(
         &self,
@@ -257,15 +234,15 @@ impl MasterInfo {
         status: &ServerStatus,
     ) -> RedisResult<bool> {
         let (asked, counted) = (self.eligibility.clock.now(), Instant::now());
-        let info = Info::ask(connection).await?;
+        let mut info = Info::ask(connection).await?;
         self.record_time(&info.replication(), info.time, Some(asked));
         status.record_clock(info.time, asked, self.eligibility.clock.now());
         if info.generation() == status.generation {
             let took = self.eligibility.clock.now().since(asked);
-            let replicas = Replicas::of(&info, took);
-            status.connections.store(info.connections, Relaxed);
-            status.replicas.send_replace((counted, replicas));
+            status.count.send_replace(Count::of(&info, counted, took));
+            self.record_running(status);
         }
+        info.expiry_warning = expiry_warning(connection, &info).await?;
         if let Some((since, name)) = status.expected_stamp.zip(info.stamp_name())
             && stamp::find(connection, &self.eligibility.key_prefix, &name).await? != Some(since)
         {
@@ -358,8 +335,10 @@ impl MasterInfo {
         pause: StoredPause,
         ledger: Ledger,
         address: &str,
-        answered: Moment,
+        asked: Moment,
     ) -> RedisResult<ServerStatus> {
+        // Read the time after the replies, so that the server is at least as old as they report.
+        let answered = self.eligibility.clock.now();
         let mut history = lock(&self.history);
         // Refuse a primary that was just replaced, because going back would count as another
         // failover, and cost holders their TTL margin (S22). With `max_pause` the primary is
@@ -370,6 +349,8 @@ impl MasterInfo {
         {
             return Err(io::Error::other("it is the old primary of a failover").into());
         }
+        // Of two handshakes at once, the same must come last here and in the history.
+        let is_unrelated = self.record_arrival(&info, asked);
         let disqualified = match self.register_voter(&info) {
             _ if info.is_sentinel => Some(Fault::Unusable {
                 cause: "it is a sentinel".into(),
@@ -407,6 +388,10 @@ impl MasterInfo {
             }
             server_term
         };
+        drop(history);
+        if is_unrelated && disqualified.is_none() {
+            self.log.warn(Topic::Identity, UNRELATED_SERVERS_WARNING);
+        }
         self.latest_eviction.send_if_modified(|latest| {
             let earlier = latest.replace(info.eviction);
             earlier.is_some_and(|earlier| earlier != info.eviction)
@@ -418,11 +403,10 @@ impl MasterInfo {
             replication: info.replication(),
             clock: Mutex::default(),
             overlaps,
-            replicas: watch::Sender::new((Instant::now(), Replicas::of(&info, Duration::ZERO))),
-            connections: AtomicU64::new(info.connections),
+            original_primary_id: info.original_primary_id(),
+            count: watch::Sender::new(Count::of(&info, Instant::now(), Duration::ZERO)),
+            poll_is_due: Notify::new(),
             last_hang: watch::Sender::new(None),
-            address_checks: AddressChecks::default(),
-            address_rechecks: AddressChecks::default(),
             is_cluster_node: info.is_cluster_node,
             ignores_other_types: info.ignores_other_types,
             pause,

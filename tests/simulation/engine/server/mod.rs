@@ -44,6 +44,8 @@ pub(crate) struct Server {
     pub(crate) refuses_logins: bool,
     /// The connections of other applications, which only `INFO` shows.
     pub(crate) other_connections: usize,
+    /// The same for the channels that have subscribers.
+    pub(crate) other_channels: usize,
     statistics: Statistics,
     memory: Memory,
     /// What it tells its clients by itself.
@@ -155,6 +157,7 @@ impl Server {
             is_out_of_memory: false,
             refuses_logins: false,
             other_connections: 0,
+            other_channels: 0,
             statistics: Statistics::default(),
             memory: Memory::default(),
             pushes: Vec::new(),
@@ -444,10 +447,13 @@ impl Server {
             Some(facade) => (&self.run_id[..2], facade.started),
             None => (&*self.run_id, self.started),
         };
+        // No two clients share a channel.
+        let channels = self.clients.values().flat_map(|client| &client.channels);
         format!(
             "# Server\r\nredis_version:7.0.15\r\nrun_id:{run_id}\r\n\
              server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\r\n\
              # Clients\r\nconnected_clients:{}\r\n\r\n\
+             # Stats\r\npubsub_channels:{}\r\n\r\n\
              # Memory\r\n{}{}\r\n\
              # Persistence\r\nloading:{}\r\naof_enabled:{}\r\n\r\n\
              # Replication\r\n{}",
@@ -455,6 +461,7 @@ impl Server {
             // Both are whole seconds of its clock.
             now / 1000 - started / 1000,
             self.clients.len() + self.other_connections,
+            channels.count() + self.other_channels,
             self.memory_info(),
             self.eviction_info(),
             u8::from(self.is_loading),

@@ -311,6 +311,7 @@ fn s13_a_lost_replica_is_remembered_through_a_reconnect() {
 fn p5_on_a_crowded_server_a_lost_replica_costs_one_dial_for_each_connection_at_most() {
     let mut sim = with_three_clients(2);
     sim.world.masters[0].server().other_connections = 10_000;
+    sim.world.masters[0].server().other_channels = 10_000;
     sim.run_until(0);
     dials(&sim);
     sim.run_until(6_000);

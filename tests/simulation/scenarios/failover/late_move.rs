@@ -67,6 +67,41 @@ fn s13_a_new_client_does_not_get_a_lock_that_is_held_through_a_late_move() {
 }
 
 #[test]
+fn s13_a_client_that_starts_between_the_promotion_and_the_move_leaves_too() {
+    for (started, moved) in [(1_000, 20_000), (19_000, 20_000), (10_000, 150_000)] {
+        let mut sim = group(Route::Endpoint);
+        sim.run_until(0);
+        promote(&sim, 0);
+        sim.run_until(started);
+        sim.start(0, async |_| ());
+        sim.run_until(moved);
+        move_address(&sim);
+        assert!(have_all_left(&mut sim, moved - 2_000), "{started}, {moved}");
+    }
+}
+
+#[test]
+fn s13_the_connections_or_channels_of_other_programs_delay_no_check() {
+    for (connections, channels) in [(2_000, 0), (2, 2_000)] {
+        let mut sim = after_promotion();
+        sim.world.masters[0].server().other_connections = connections;
+        sim.world.masters[0].server().other_channels = channels;
+        sim.run_until(20_000);
+        move_address(&sim);
+        assert!(have_all_left(&mut sim, 18_000), "{connections}, {channels}");
+    }
+}
+
+#[test]
+fn p5_a_primary_with_its_replicas_gets_no_check() {
+    let mut sim = with_three_clients(2);
+    sim.run_until(0);
+    dials(&sim);
+    sim.run_until(2 * MINUTE);
+    assert_eq!(dials(&sim), 0);
+}
+
+#[test]
 fn s13_a_reconnect_does_not_end_the_checks() {
     let mut sim = after_promotion();
     sim.run_until(30_000);

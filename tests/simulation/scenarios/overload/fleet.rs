@@ -6,7 +6,7 @@ use std::time::Duration;
 use redquorum::Wait;
 use redquorum_test_support::kind::Kind;
 
-use crate::engine::clock::{ms, now};
+use crate::engine::clock::{TICK, ms, now};
 use crate::engine::harness::{self, with_nodes};
 use crate::engine::master::Kept;
 use crate::engine::server::Next;
@@ -149,6 +149,7 @@ fn behind_endpoint(setting: Setting) -> Setting {
 /// shows so many connections that no client repeats its check without a hang.
 fn lose_replica_for_good(fleet: &mut Fleet) {
     fleet.world.masters[0].server().other_connections = 100_000;
+    fleet.world.masters[0].server().other_channels = 100_000;
     fleet.world.masters[0].set_replicas(1);
     fleet.run_for(ms(12_000));
     fleet.world.network().accepted = 0;
@@ -257,12 +258,23 @@ fn p5_the_address_checks_of_a_fleet_cost_no_held_lock() {
     }
 }
 
-/// Returns the most dials in any ten seconds, once each client has made its first check.
-fn most_rechecks(clients: usize, handshake: Duration, time: Duration) -> usize {
+/// Returns the most dials in any ten seconds, once each client has made its first check. The primary
+/// has no replica left. With `is_lost_before`, the clients have never seen one.
+fn most_rechecks(
+    clients: usize,
+    handshake: Duration,
+    time: Duration,
+    is_lost_before: bool,
+) -> usize {
     let mut fleet = Fleet::start(behind_endpoint(setting(clients, 1)), HOLDERS, 10);
+    if is_lost_before {
+        // The primary gets its replicas at the first tick.
+        fleet.run_for(TICK);
+        fleet.world.masters[0].set_replicas(0);
+    }
     fleet.settle();
     fleet.set_costs(costs(handshake));
-    fleet.world.masters[0].set_replicas(1);
+    fleet.world.masters[0].set_replicas(0);
     fleet.run_for(ms(11_000));
     let mut most = 0;
     for _ in 0..time.as_secs() / 10 {
@@ -277,15 +289,17 @@ fn most_rechecks(clients: usize, handshake: Duration, time: Duration) -> usize {
 
 #[test]
 fn p5_a_fleet_rechecks_its_address_at_most_20_times_a_second() {
-    let most = most_rechecks(150, ms(20), ms(40_000));
-    assert!((1..=200).contains(&most), "{most}");
+    for is_lost_before in [false, true] {
+        let most = most_rechecks(150, ms(20), ms(40_000), is_lost_before);
+        assert!((1..=200).contains(&most), "{is_lost_before}: {most}");
+    }
 }
 
 #[test]
 #[ignore = "needs an optimised build: make simulate-fleet"]
 fn p5_a_large_fleet_rechecks_its_address_at_most_20_times_a_second() {
-    for clients in [64, 200, 1_000] {
-        let most = most_rechecks(clients, ms(2), ms(200_000));
+    for (clients, is_lost_before) in [(64, false), (200, false), (1_000, false), (1_000, true)] {
+        let most = most_rechecks(clients, ms(2), ms(200_000), is_lost_before);
         println!("{clients} clients: at most {most} dials in 10 s");
         assert!((1..=200).contains(&most));
     }

@@ -12,6 +12,7 @@ use crate::checks::leases::{self, Relied};
 use crate::checks::progress::backoff::{self, Policy};
 use crate::checks::progress::outage;
 use crate::checks::progress::results::{self, Released};
+use crate::checks::reserved::UnfinishedWork;
 use crate::engine::clock::{ms, now};
 use crate::engine::faults::Event;
 use crate::engine::network::Set;
@@ -23,6 +24,7 @@ impl Worker {
     pub(super) async fn lock(&mut self, spec: LockSpec) {
         let wait = self.wait();
         if let Some((relied, guard)) = self.take(&spec, Wait::For(wait)).await {
+            let work = UnfinishedWork::begin(&self.world, &spec, guard.lease());
             let rest = self
                 .dice
                 .millis(0, 2 * spec.ttl.as_millis().min(1000) as u64);
@@ -36,7 +38,13 @@ impl Worker {
                 let lease = guard.lease();
                 let _ = timeout(rest, self.reserve(reservations, &lease, Limits::default())).await;
             }
-            self.give_back(relied, guard).await;
+            if self.dice.chance(50) {
+                drop(work);
+                self.drop_guard(relied, guard);
+            } else {
+                work.finish();
+                self.release_over(Set::Caller, relied, guard).await;
+            }
         }
     }
 
@@ -240,13 +248,23 @@ impl Worker {
     /// `set`: the connections that the release takes. Returns whether it awaited the release, and
     /// did not just drop the guard.
     pub(super) async fn give_back_over(&mut self, set: Set, relied: Relied, guard: Guard) -> bool {
-        drop(relied);
-        self.world.event(Event::Release, self.client);
         if self.dice.chance(50) {
-            self.tell(format_args!("drops {}", guard.token()));
-            drop(guard);
+            self.drop_guard(relied, guard);
             return false;
         }
+        self.release_over(set, relied, guard).await;
+        true
+    }
+
+    fn drop_guard(&self, relied: Relied, guard: Guard) {
+        drop(relied);
+        self.world.event(Event::Release, self.client);
+        self.tell(format_args!("drops {}", guard.token()));
+    }
+
+    async fn release_over(&mut self, set: Set, relied: Relied, guard: Guard) {
+        drop(relied);
+        self.world.event(Event::Release, self.client);
         let limit = self.rounds(1);
         let lock = Released {
             key: text(guard.resource()),
@@ -277,6 +295,5 @@ impl Worker {
             }
             Err(other) => self.breaks(format_args!("release: {other}")),
         }
-        true
     }
 }

@@ -13,7 +13,7 @@ use super::{Worker, outcome};
 use crate::checks::drain;
 use crate::checks::leases::Relied;
 use crate::checks::progress::waiting::Waiter;
-use crate::checks::reserved::UnfinishedSection;
+use crate::checks::reserved::UnfinishedWork;
 use crate::engine::clock::{ms, now};
 use crate::workload::lock_spec::{Kind, LockSpec};
 use crate::workload::setting::Planted;
@@ -135,7 +135,7 @@ impl Worker {
         let _running = drain::Running::begin(&self.world, self.client);
         let _relied = Relied::on(&self.world, self.client, spec, lease.clone());
         self.expect_warning(spec, lease.clone());
-        let section = UnfinishedSection::begin(&self.world, spec, lease.clone());
+        let section = UnfinishedWork::begin(&self.world, spec, lease.clone());
         self.work_for(&lease, length).await;
         section.finish();
     }
