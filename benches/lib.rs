@@ -22,6 +22,7 @@
 mod baseline;
 pub mod clock;
 mod figure;
+pub mod postgres;
 pub mod program;
 mod subject;
 mod turns;

@@ -12,6 +12,7 @@ use rslock::LockManager;
 use serde::{Deserialize, Serialize};
 
 use crate::baseline::Baseline;
+use crate::postgres::Pool;
 use crate::support::{self, masters::unique};
 
 /// Longer than a turn in which locks are taken, so that none expires.
@@ -43,6 +44,8 @@ pub enum Subject {
     Released,
     Rslock,
     DistributedLockRedis,
+    /// An advisory lock of the PostgreSQL server at the first URL.
+    Postgres,
 }
 
 /// How the masters of a client are.
@@ -71,6 +74,7 @@ enum Library {
     Once(Redlock),
     Rslock(LockManager),
     DistributedLockRedis(Arc<RedisLockProvider>),
+    Postgres(Pool),
 }
 
 impl fmt::Display for Subject {
@@ -114,6 +118,7 @@ impl Subject {
                 Library::Redquorum(builder.build().expect("five masters"))
             }
             Subject::Released => panic!("only the regression benchmark runs the last release"),
+            Subject::Postgres => Library::Postgres(Pool::connect(&urls[0]).await),
             Subject::Rslock => {
                 let mut manager = LockManager::new(urls.to_vec());
                 if wait == Wait::Forever {
@@ -203,6 +208,7 @@ impl Client {
                     return Err("a new job was skipped".to_owned());
                 }
             }
+            Library::Postgres(pool) => pool.hold(resource, section).await.map_err(text)?,
             Library::Rslock(manager) => {
                 let lock = manager.lock(resource.as_bytes(), ttl).await.map_err(text)?;
                 section.await;

@@ -1,15 +1,15 @@
-//! A master that may evict keys, beside one with `noeviction`: what the ledger costs.
+//! A master that may evict keys, beside a lock by hand, which has no ledger: what the ledger costs.
 
 use std::time::{Duration, Instant};
 
 use redis::cmd;
 use redquorum_benches::Counts::Less;
-use redquorum_benches::Subject::Redquorum;
+use redquorum_benches::Subject::{Baseline, Redquorum};
 use redquorum_benches::support::inspect::ask;
 use redquorum_benches::support::server::Server;
 use redquorum_benches::{Bar, Client, Figure, Masters, Options, Reading, take_turns};
 
-use crate::clients::USUAL;
+use crate::clients::{self, USUAL};
 use crate::sample::Sample;
 
 const LEDGER: &str = "{ledger-0}:since";
@@ -25,38 +25,34 @@ for n = ARGV[1], ARGV[2] - 1 do
     redis.call('ZADD', KEYS[1], 0, copy, 0, 't' .. expiry .. copy)
 end";
 
-async fn start(policy: &str) -> (Server, Client) {
-    let server = Server::start_with(&["--maxmemory", "2gb", "--maxmemory-policy", policy]).await;
+async fn start() -> (Server, Client) {
+    let server =
+        Server::start_with(&["--maxmemory", "2gb", "--maxmemory-policy", "volatile-lru"]).await;
     let urls = [server.url()];
     let client = Redquorum.connect(&urls, Masters::Healthy, USUAL).await;
     (server, client)
 }
 
 pub async fn rates(options: &Options) -> Vec<Figure> {
-    let (_plain_server, plain) = start("noeviction").await;
-    let (_evicting_server, evicting) = start("volatile-lru").await;
-    take_turns(&[Redquorum], options, async |_| {
-        let mut readings = Vec::new();
-        for (tasks, bar) in [(1, 0.8), (64, 0.5)] {
-            let rate = async |client, policy| {
-                let sample = Sample::of(client, tasks, options.length()).await;
-                sample.rate(format!("{tasks} at once: {policy}"))
-            };
-            let base = rate(&plain, "noeviction").await;
-            let mut reading = rate(&evicting, "volatile-lru").await;
-            reading.compare("noeviction", &base);
-            readings.extend([base, reading.bar(Bar::Ratio(bar))]);
-        }
-        readings
-    })
-    .await
+    let (server, _) = start().await;
+    let subjects = [Baseline, Redquorum];
+    let clients = clients::connect(&subjects, &[server.url()], Masters::Healthy, USUAL).await;
+    let mut figures = Vec::new();
+    for (tasks, bar) in [(1, 0.6), (8, 0.6), (64, 0.7), (512, 0.7)] {
+        let turns = take_turns(&subjects, options, async |subject| {
+            let sample = Sample::of(&clients[&subject], tasks, options.length()).await;
+            vec![sample.rate(format!("{tasks} at once")).bar(Bar::Ratio(bar))]
+        });
+        figures.extend(turns.await);
+    }
+    figures
 }
 
 /// A free lock beside many markers, and how soon the ledger is rid of expired ones.
 pub async fn ledger(options: &Options) -> Vec<Figure> {
     let mut cases = Vec::new();
     for markers in [0, 100_000, 1_000_000] {
-        let (server, client) = start("volatile-lru").await;
+        let (server, client) = start().await;
         let before = used_memory(&server).await;
         store_copies(&server, markers, HOUR).await;
         let bytes = (used_memory(&server).await - before) / markers as f64;
@@ -85,7 +81,7 @@ pub async fn ledger(options: &Options) -> Vec<Figure> {
 }
 
 async fn shrink(options: &Options) -> Reading {
-    let (server, client) = start("volatile-lru").await;
+    let (server, client) = start().await;
     store_copies(&server, 100_000, Duration::ZERO).await;
     let began = Instant::now();
     while server.ask::<usize>(&format!("ZCARD {LEDGER}")).await > 1 {

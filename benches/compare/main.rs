@@ -30,10 +30,7 @@ const ROWS: [Row; 13] = [
         "`hold`, a fenced lock and a read lock beside a plain lock, on three masters",
     ),
     ("once", "`once` beside a plain lock, on three masters"),
-    (
-        "evicting",
-        "one master that may evict, beside one that can't",
-    ),
+    ("evicting", "several tasks on one master that may evict"),
     ("ledger", "the same master with up to a million markers"),
     (
         "hung",

@@ -37,6 +37,7 @@ pub struct Job {
 pub enum Want {
     Lock,
     FairLock,
+    FencedLock,
     Permit(usize),
     /// A random one of this many resources.
     AnyOf(usize),
@@ -59,6 +60,11 @@ impl Want {
             Self::Lock => client.hold("lock", TTL, section).await?,
             Self::FairLock => {
                 let guard = redlock().lock("lock").ttl(TTL).fair().await?;
+                section.await;
+                guard.release().await?;
+            }
+            Self::FencedLock => {
+                let guard = redlock().lock("lock").fenced().await?;
                 section.await;
                 guard.release().await?;
             }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `contest.rs` | the rows in which processes contend |
 //! | `contender.rs`, `timeline.rs` | one of these processes; who had the lock when |
+//! | `flash_sale.rs`, `distance.rs` | many tasks in a few processes, beside PostgreSQL; a relay that delays |
 //! | `waiting.rs` | idle waiters, a hand-over and a dead holder |
 //! | `kinds.rs` | permits, several resources, a mixed fleet |
 //!
@@ -12,6 +13,8 @@
 
 mod contender;
 mod contest;
+mod distance;
+mod flash_sale;
 mod kinds;
 mod timeline;
 mod waiting;
@@ -28,7 +31,16 @@ const SUBJECTS: [Subject; 2] = [Subject::Rslock, Subject::Redquorum];
 
 /// What is done with the lock is a *section*. What is done without it is a *pause*. A row
 /// has one process, or one task in each process, unless it gives their number.
-const ROWS: [Row; 25] = [
+const ROWS: [Row; 28] = [
+    (
+        "flash-sale",
+        "4 processes of 16 tasks on three masters, by distance and section",
+    ),
+    ("flash-sale-one-master", "the same on one master"),
+    (
+        "flash-sale-others",
+        "other fleets and kinds of lock; section 0.9 ms",
+    ),
     ("one-process", "16 tasks; section 1 ms, pause 20 ms"),
     (
         "small-fleet",
@@ -92,6 +104,9 @@ async fn main() -> ExitCode {
 
     let turns = ["3", "1"];
     program::run("contention", &ROWS, turns, async |row, options| match row {
+        "flash-sale" => flash_sale::measure(3, options).await,
+        "flash-sale-one-master" => flash_sale::measure(1, options).await,
+        "flash-sale-others" => flash_sale::others(options).await,
         "fair-processes" => contest::fair(Contest(&[1; 8], 1, 0), options).await,
         "fair-fleet" => contest::fair(Contest(&[4; 4], 1, 0), options).await,
         "fair-local" => contest::fair(Contest(&[16], 1, 0), options).await,

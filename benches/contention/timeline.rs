@@ -34,10 +34,9 @@ impl Timeline {
 
     /// With the least ratio of the rate, the longest wait, and most : least served as bars.
     pub fn readings(&self, [rate, wait, served]: [Option<f64>; 3]) -> Vec<Reading> {
-        let longest = self.waits().last().copied().unwrap_or_default();
         vec![
             Reading::new("changes of owner", More("/s"), Ok(self.changes())).bar(rate.map(Ratio)),
-            Reading::new("longest wait", Worst("ms"), Ok(longest)).bar(wait.map(Value)),
+            self.longest_wait().bar(wait.map(Value)),
             Reading::new(
                 "most : least served",
                 Worst(": 1"),
@@ -60,6 +59,26 @@ impl Timeline {
         let grants = self.tenures.iter().filter_map(|tenure| tenure.granted);
         let rate = grants.filter(|at| *at >= self.from).count() as f64 / (self.until - self.from);
         Reading::new("grants", More("/s"), Ok(rate))
+    }
+
+    pub fn longest_wait(&self) -> Reading {
+        let longest = self.waits().last().copied().unwrap_or_default();
+        Reading::new("longest wait", Worst("ms"), Ok(longest))
+    }
+
+    /// The grants of the least served process, in relation to an equal share.
+    pub fn least_share(&self) -> Reading {
+        let mut served = HashMap::new();
+        for tenure in &self.tenures {
+            *served.entry(tenure.owner.0).or_default() += f64::from(tenure.granted.is_some());
+        }
+        let served = sorted(served.into_values());
+        let share = served[0] * served.len() as f64 / served.iter().sum::<f64>();
+        Reading::new(
+            "least share of a process",
+            More("of an equal one"),
+            Ok(share),
+        )
     }
 
     /// From each release to the next grant, the shortest first.
