@@ -1,6 +1,7 @@
 //! Servers that evict keys, or are flushed. The exact times are in the simulation's `eviction/`.
 
 mod all_keys;
+mod batches;
 mod bound;
 mod cost;
 mod expiry;

@@ -1,8 +1,9 @@
 //! A *batch* runs the commands of many locks in one script call. Only commands that are already
 //! queued are batched, so no command is delayed to fill a batch.
 //!
-//! `batch.lua` releases, extends or checks exclusive locks. For fenced and read locks, the script
-//! of a single lock runs in a loop, between `scripts/each/begin.lua` and `scripts/each/end.lua`.
+//! The scripts in `scripts/batch/` release, extend or check exclusive locks, and take them too if the
+//! server has a ledger. For fenced and read locks without one, the script of a single lock runs in a
+//! loop, between `scripts/each/begin.lua` and `scripts/each/end.lua`.
 
 use std::mem;
 use std::ops::Range;
@@ -13,8 +14,8 @@ use ::redis::{Cmd, Value};
 use crate::core::fnv1a;
 use crate::master::redis::session::QueuedCommand;
 use crate::master::redis::wire::protocol;
-use crate::master::redis::wire::script::{self, BATCH, LuaScript};
-use crate::master::{Action, Command};
+use crate::master::redis::wire::script::{self, BATCH, LEDGER_BATCH, LuaScript};
+use crate::master::{Action, Command, LedgerParams};
 
 /// The smallest batch. Fewer commands are cheaper singly, as each batch sends its script's source.
 const MIN_BATCH: usize = 3;
@@ -31,15 +32,26 @@ enum CommandClass {
     Release,
     ReleaseShared,
     Check,
+    /// An acquisition that needs a script anyway, for the ledger. It has this TTL, in milliseconds.
+    Take(u64),
     TakeFenced,
     TakeShared,
-    /// Commands that are never batched, such as a plain acquisition or joining a queue.
+    /// Commands that are never batched, such as a plain `SET NX` or joining a queue.
     Other,
 }
 
 impl CommandClass {
     fn of(command: &Command) -> Self {
+        let ledger = command.server.ledger.as_ref();
         match command.action {
+            // A batch gives each lock a copy, without regard to the ledger's size.
+            _ if ledger.is_some_and(|ledger| ledger.room.is_some()) => CommandClass::Other,
+            Action::Take(ttl) if ledger.is_some() => CommandClass::Take(command.key_life(ttl)),
+            Action::TakeFenced(_) | Action::TakeShared(..) | Action::ReleaseAndWake(_)
+                if ledger.is_some() =>
+            {
+                CommandClass::Other
+            }
             Action::TakeFenced(_) => CommandClass::TakeFenced,
             Action::TakeShared(_, Some(_)) => CommandClass::TakeShared,
             Action::ReleaseAndWake(_) if command.token.is_shared() => CommandClass::ReleaseShared,
@@ -63,7 +75,7 @@ impl CommandClass {
     }
 }
 
-/// A bit set of the kinds of batch: extensions, releases and checks, and looping scripts.
+/// A bit set of the kinds of batch: extensions, releases and checks, looping scripts, and takes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct BatchKinds(u8);
 
@@ -95,6 +107,7 @@ impl BatchKinds {
             CommandClass::Extend(_) => 1,
             CommandClass::Release | CommandClass::Check => 2,
             CommandClass::ReleaseShared | CommandClass::TakeFenced | CommandClass::TakeShared => 4,
+            CommandClass::Take(_) => 8,
             CommandClass::Restore | CommandClass::Other => 0,
         })
     }
@@ -119,7 +132,7 @@ impl BatchKinds {
         }
         let sort_keys = sort_keys(commands);
         order.sort_by_key(|index| sort_keys[*index]);
-        // `batch.lua` reads all keys first, so a key may appear only once. The looping scripts
+        // A batch reads or writes all keys together, so a key may appear only once. The looping scripts
         // allow repeats.
         let is_alike = |one: &usize, next: &usize| {
             class(*one) == class(*next)
@@ -173,7 +186,8 @@ impl BatchPolicy {
                 let digits = text.strip_suffix(b"!").unwrap_or(&text);
                 let mut tokens = batch.map(|command| command.token.as_str());
                 let alone = |digit: &u8| match (class, digit, tokens.next()?) {
-                    (CommandClass::Check, b'0', _) => Some(Value::Nil),
+                    (CommandClass::Check | CommandClass::Take(_), b'0', _) => Some(Value::Nil),
+                    (CommandClass::Take(_), b'1', _) => Some(Value::Okay),
                     (CommandClass::Check, b'1', token) => Some(Value::BulkString(token.into())),
                     (_, b'0' | b'1', _) => Some(Value::Int((digit - b'0').into())),
                     _ => None,
@@ -215,37 +229,49 @@ fn sort_keys(commands: &[QueuedCommand]) -> Vec<(usize, CommandClass)> {
         let stage = previous.map_or(0, |previous| sort_keys[previous].0 + 1);
         last_stage = last_stage.max(stage);
         sort_keys.push(match CommandClass::of(&queued.command) {
-            CommandClass::TakeFenced | CommandClass::TakeShared | CommandClass::Other => {
-                (last_stage, CommandClass::Other)
-            }
+            CommandClass::Take(_)
+            | CommandClass::TakeFenced
+            | CommandClass::TakeShared
+            | CommandClass::Other => (last_stage, CommandClass::Other),
             class => (stage, class),
         });
     }
     sort_keys
 }
 
-/// Encodes one batch with `EVAL`. With `EVALSHA`, a `NOSCRIPT` error would make the commands be
-/// resent, and later commands would overtake them.
-pub(super) fn call<'a>(batch: impl ExactSizeIterator<Item = &'a Command> + Clone) -> Cmd {
+/// Encodes one batch. Without a ledger that needs `EVAL`: after `NOSCRIPT` the commands would be resent,
+/// and a later `SET NX` would overtake them. With one, all later commands get `NOSCRIPT` too.
+pub(super) fn call<'a>(
+    batch: impl ExactSizeIterator<Item = &'a Command> + Clone,
+    sends_source: bool,
+) -> Cmd {
     let first = batch.clone().next().expect("a batch is not empty");
     if let Some(script) = CommandClass::of(first).looping_script() {
         return protocol::call_each(script, batch);
     }
-    let bytes =
-        BATCH.text.len() + batch.len() * (first.key.len() + first.token.as_str().len() + 16);
-    let mut call = Cmd::with_capacity(4 + 2 * batch.len(), bytes);
-    call.arg(BATCH.call(true)).arg(batch.len());
+    let ledger = first.server.ledger.as_ref();
+    let script = match ledger {
+        Some(_) => LEDGER_BATCH.call(sends_source),
+        None => BATCH.call(true),
+    };
+    let bytes = script.1.len() + batch.len() * (first.key.len() + first.token.as_str().len() + 16);
+    let mut call = Cmd::with_capacity(9 + 2 * batch.len(), 128 + bytes);
+    call.arg(script)
+        .arg(batch.len() + usize::from(ledger.is_some()));
     for command in batch.clone() {
         call.arg(&*command.key_on_server());
     }
+    call.arg(ledger.map(|ledger| &*ledger.key));
     for command in batch {
         call.arg(command.token.as_str());
     }
     match CommandClass::of(first) {
-        CommandClass::Extend(millis) => call.arg(millis),
+        CommandClass::Take(millis) => call.arg(("take", millis)),
+        CommandClass::Extend(millis) => call.arg(("extend", millis)),
         CommandClass::Release => call.arg("release"),
         _ => call.arg("check"),
     };
+    call.arg(ledger.map(LedgerParams::arguments));
     call
 }
 

@@ -102,7 +102,10 @@ impl EncodingOptions {
             }
             pipeline.add_command(match call {
                 [_] => self.cmd(first).into_owned(),
-                _ => batch::call(call.iter().map(|index| &*commands[*index].command)),
+                _ => {
+                    let batch = call.iter().map(|index| &*commands[*index].command);
+                    batch::call(batch, self.sends_source)
+                }
             });
         }
         if self.checks_role {

@@ -31,7 +31,7 @@ impl Session {
         commands: Vec<QueuedCommand>,
     ) -> impl Future<Output = Vec<QueuedCommand>> {
         let can_batch = self.capabilities.runs_scripts() && !self.is_sharded();
-        let batches = if can_batch && !self.status.ledger.heeds_copies {
+        let batches = if can_batch {
             self.batch_policy.allowed()
         } else {
             BatchKinds::NONE

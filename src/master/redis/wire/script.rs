@@ -58,7 +58,8 @@ scripts! {
     RELEASE_AND_WAKE: "format/base", "format/lock", "format/queue", "queue/rule", "queue/release" => DELETES_TOKEN;
     RELEASE_SHARED: "format/base", "format/lock", "format/queue", "queue/rule", "shared/release" => SETS_SHARE;
     KEEP_SHARED: "format/base", "format/lock", "shared/clock", "shared/keep" => SETS_SHARE;
-    BATCH: "batch";
+    BATCH: "batch/read", "batch/plain";
+    LEDGER_BATCH: "ledger/base", "ledger/find", "ledger/sweep", "ledger/forget", "batch/read", "batch/ledger";
     TAKE_EACH_FENCED: "each/begin", "take_fenced", "each/end";
     TAKE_EACH_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "each/begin", "shared/take", "shared/share", "each/end";
     RELEASE_EACH_SHARED: "format/base", "format/lock", "format/queue", "queue/rule", "each/begin", "shared/release", "each/end";
@@ -89,8 +90,14 @@ pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 7] = [
 ];
 
 /// The further scripts that are called by hash on a server with a ledger.
-pub(crate) static CALLED_BY_HASH_WITH_LEDGER: [&LazyLock<LuaScript>; 5] =
-    [&SET, &CHECK, &READ_MARKER, &EXTEND, &EXTEND_SHARED];
+pub(crate) static CALLED_BY_HASH_WITH_LEDGER: [&LazyLock<LuaScript>; 6] = [
+    &LEDGER_BATCH,
+    &SET,
+    &CHECK,
+    &READ_MARKER,
+    &EXTEND,
+    &EXTEND_SHARED,
+];
 
 /// The script that executes this command; `None` if the command needs no script.
 pub(crate) fn for_command(command: &Command) -> Option<&'static LuaScript> {
