@@ -25,21 +25,25 @@ local function copy_of(key)
   return copy
 end
 
--- The token of an exclusive lock, and the milliseconds until the key expires.
-local token, left
+-- The lock's state, its token if it is HELD, and the milliseconds until its key expires.
+local state, token, left
 
+-- Like read_permits, this returns false for an application's key.
 local function read_lock()
   local key = KEYS[1]
   left = redis.call('PTTL', key)
-  -- false: there is no key. nil: it is no string.
-  token = left >= 0 and call_typed('GET', key)
   local copy = left == -2 and copy_of(key)
   if copy then
-    left, token = copy.life, copy.kind == 'x' and copy.value or nil
+    left, token = copy.life, copy.kind == 'x' and copy.value
+  else
+    token = left >= 0 and call_typed('GET', key)
   end
-  room.keys[0], room.free[1] = key, left == -2 and 0 or nil
-  room.readers = token == nil and 1 or 0
-  return left ~= -1 and (token ~= nil or copy or read_lock_end(key)) and #(token or '') <= LONGEST_VALUE
+  state = token and HELD or left == -2 and FREE or SHARED
+  room.keys[0], room.rule = key, state == SHARED and call_readers or call_for_lock
+  if state == SHARED then
+    return left ~= -1 and (copy or read_lock_end(key))
+  end
+  return state == FREE or #token <= LONGEST_VALUE
 end
 
 -- The tokens of a semaphore's permits, the numbers of those that are held, and by number the copies
@@ -47,6 +51,7 @@ end
 local tokens, held, copies = {}, {}, {}
 
 local function read_permits()
+  room.rule = call_for_permits
   tokens = redis.pcall('MGET', unpack(KEYS, 1, count))
   if tokens.err then
     -- The ACL does not allow MGET.
@@ -125,7 +130,7 @@ end
 -- As a rule this is the first write, so a server that is out of memory refuses it, as it would the attempt.
 redis.call('ZADD', room.queue, ARGV[2], process)
 redis.call('PEXPIRE', room.queue, QUEUE_TTL)
-if wanted == 0 and left == -2 then
+if state == FREE then
   -- A shortcut for the usual case: an earlier writer has just been called, and nobody else.
   local first, score = next_ahead(queued)
   local called = first and score % 2 == 0 and call_typed('ZRANGE', room.calls, '0', '1', 'WITHSCORES')
@@ -137,7 +142,7 @@ if wanted == 0 and left == -2 then
   end
 end
 call_typed('ZREM', room.calls, process)
-if token then
+if state == HELD then
   return advise_on_lock(queued)
 elseif wanted > 0 and not room.free[1] then
   return advise_on_permits(queued)

@@ -4,26 +4,29 @@
 -- those of its semaphore. ARGV[1]: the token; ARGV[2]: the process.
 -- Returns 0: not the holder's, 1: deleted, 2: deleted, and another process is due.
 local key, process = KEYS[1], ARGV[2]
--- false: there is no key. nil: it is no string, so it may be a read lock.
 local token = call_typed('GET', key)
-local copy = token == false and evicted(key, 1)[1]
+-- GET gives false for a missing key, and call_typed gives nil for another type.
+local state = token and HELD or token == false and FREE or SHARED
+local copy = state == FREE and evicted(key, 1)[1]
 if copy then
-  token = copy.kind == 'x' and copy.value or nil
+  state, token = copy.kind == 'x' and HELD or SHARED, copy.value
 end
-local is_own, has_no_lock = token == ARGV[1], not string.find(ARGV[1], '[^0]')
+local is_own, has_no_lock = state == HELD and token == ARGV[1], not string.find(ARGV[1], '[^0]')
 
-local function pass_on(queue, calls, number, readers)
-  if is_own or token == false then
-    return call_next(queue, calls, key, number, readers, is_own, process)
+-- `rule` says who is due if the key is free.
+local function pass_on(queue, calls, number, rule)
+  local is_lock = rule == call_for_lock
+  if is_own or state == FREE then
+    return call_next(queue, calls, key, number, rule, is_own, process)
   elseif not has_no_lock then
     return false
-  elseif token == nil then
-    return readers and (copy or read_lock_end(key)) and call_next(queue, calls, key, 0, 1, false, process)
+  elseif state == SHARED then
+    return is_lock and (copy or read_lock_end(key)) and call_next(queue, calls, key, 0, call_readers, false, process)
   end
   -- Only the first process watches a key that no release will announce. It may be new to that role.
   local first = (is_min_hold(token) or not is_token(token)) and head(queue)
   if first then
-    local left = readers and is_min_hold(token) and (copy and copy.life or redis.call('PTTL', key))
+    local left = is_lock and is_min_hold(token) and (copy and copy.life or redis.call('PTTL', key))
     tell(first, left and 'hold' .. left + 1 .. ':' or 'join:', key)
   end
   return false
@@ -35,13 +38,13 @@ end
 if process ~= 'redquorum:000000000000' then
   remove(KEYS[2], KEYS[3], process)
 end
-local is_another_due = pass_on(KEYS[2], KEYS[3], 0, 0)
+local is_another_due = pass_on(KEYS[2], KEYS[3], 0, call_for_lock)
 if KEYS[4] then
   -- The holder of a permit has left the semaphore's queue, and may have joined for another task.
   if has_no_lock then
     remove(KEYS[4], KEYS[5], process)
   end
-  is_another_due = pass_on(KEYS[4], KEYS[5], tonumber(string.match(key, '%d+$'))) or is_another_due
+  is_another_due = pass_on(KEYS[4], KEYS[5], tonumber(string.match(key, '%d+$')), call_for_permits) or is_another_due
 end
 if not is_own then
   return 0

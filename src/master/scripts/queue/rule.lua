@@ -26,8 +26,11 @@ local REACTION_TIME = 400
 local QUEUE_TTL = 10 * POLL_INTERVAL
 -- Further readers are called as these leave the queue.
 local MOST_READERS = 64
--- A lock has the number 0, so the real call that follows a silent one is news.
+-- A writer that had a silent call must be told once the lock is free. A process is told of a call
+-- whose number differs from that of its last one, and a lock's number is 0.
 local SILENT = 1
+-- What a lock's key or a permit is found to be. SHARED is a read lock, unless it is an application's key.
+local FREE, SHARED, HELD = 'free', 'shared', 'held'
 
 -- Iterates over the processes of a queue and their scores. Returns nil for an application's key (S21).
 local function members(key)
@@ -111,14 +114,141 @@ local function free_keys(free, calls, respected)
   end
 end
 
+-- A *pass* goes through the queue once, from the front. It has these fields:
+--   room, caller: as for call_due;
+--   process, score: the process that is next, which is nil at the end of the queue;
+--   now, calls: the time, and the calls from before this pass;
+--   gone: the processes to remove at the end;
+--   other, wait, own: the result of call_due so far.
+local function advance(pass)
+  pass.process, pass.score = pass.queued()
+end
+
+local function record_in(pass, since, number)
+  record_call(pass.room.calls, pass.process, since, number)
+  pass.has_recorded = true
+end
+
+-- Like `call`, this returns whether the process keeps its place.
+local function remind(pass, number)
+  record_in(pass, pass.now, 1024 + number)
+  pass.has_reminded = true
+  return tell(pass.process, 'join:', pass.room.keys[number])
+end
+
+-- Returns whether the process keeps its place. A silent call only starts its time to react.
+local function call(pass, number, is_silent)
+  local earlier, recorded = pass.calls[pass.process], is_silent and SILENT or number
+  local is_news = not earlier or not earlier.is_reminder and earlier.number ~= recorded
+  local left = earlier and earlier.time + REACTION_TIME - pass.now or REACTION_TIME
+  if left <= 0 and earlier.is_reminder then
+    -- If it was only frozen, this message makes it try when it wakes up, and then join again.
+    tell(pass.process, 'free:', pass.room.keys[number])
+    return false
+  end
+  local must_tell = is_news and not is_silent or pass.room.is_released
+  if must_tell and not tell(pass.process, 'free:', pass.room.keys[number]) then
+    return false
+  elseif left <= 0 then
+    return remind(pass, number)
+  elseif is_news then
+    record_in(pass, earlier and earlier.time or pass.now, recorded)
+  end
+  pass.wait = math.min(pass.wait, left)
+  return true
+end
+
+-- Offers a key to the next process, and moves on. Returns false if that process is gone.
+local function offer(pass, number)
+  local is_there = true
+  if pass.process == pass.caller.process then
+    pass.own = {number}
+    record_in(pass, pass.now, number)
+  elseif call(pass, number) then
+    pass.other = pass.other or pass.process
+  else
+    is_there = false
+    table.insert(pass.gone, pass.process)
+  end
+  advance(pass)
+  return is_there
+end
+
+-- The lock is shared, or a reader is about to take it. The readers ahead of the first writer are due.
+local function call_readers(pass)
+  local readers = 1
+  while pass.process do
+    if pass.score % 2 == 1 and readers < MOST_READERS then
+      readers = readers + (offer(pass, 0) and 1 or 0)
+    elseif pass.score % 2 == 1 or not pass.caller.is_reader or pass.own then
+      return
+    elseif call(pass, 0, true) then
+      -- This writer is not due, but keeps the caller from sharing the lock, so it must show that it lives.
+      pass.other = pass.process
+      return advance(pass)
+    else
+      table.insert(pass.gone, pass.process)
+      advance(pass)
+    end
+  end
+end
+
+-- The lock is free. The first process is due, and if that is a reader, so are the readers behind it.
+local function call_for_lock(pass)
+  while pass.process do
+    local is_reader = pass.score % 2 == 1
+    if offer(pass, 0) then
+      return is_reader and call_readers(pass)
+    end
+  end
+end
+
+-- One process is due for each free permit. A process keeps the permit for which it was called before.
+local function call_for_permits(pass)
+  local room, caller = pass.room, pass.caller
+  local is_free, pick = free_keys(room.free, pass.calls, pass.now - caller.patience)
+  while pass.process do
+    local earlier = pass.calls[pass.process]
+    local number = earlier and is_free[earlier.number] and earlier.number or pick()
+    if not number then
+      if next(is_free) then
+        -- The free permits are left to later processes until the caller's patience is over.
+        pass.other, pass.wait = pass.process, math.min(pass.wait, caller.patience)
+      end
+      break
+    elseif earlier and not room.keys[earlier.number] then
+      -- It was called for a permit that this script was not given.
+      advance(pass)
+    elseif offer(pass, number) then
+      is_free[number] = nil
+    end
+  end
+  -- Permits that no other process needs go to the caller's other tasks.
+  while pass.own and #pass.own < caller.wanted and pick() do
+    table.insert(pass.own, pick())
+    is_free[pick()] = nil
+  end
+end
+
+-- After one unresponsive process, more may follow. All that are ahead of the caller get their time at once.
+local function remind_those_ahead(pass)
+  while pass.process and pass.process ~= pass.caller.process do
+    local earlier = pass.calls[pass.process]
+    if not (earlier and earlier.is_reminder) and not remind(pass, 0) then
+      table.insert(pass.gone, pass.process)
+    end
+    advance(pass)
+  end
+end
+
 -- Calls the processes that are due. `queued` iterates over the queue, and `room` has these fields:
+--   rule: call_for_lock, call_readers or call_for_permits;
 --   queue, calls: the keys of the two sorted sets;
 --   keys: by number, the permits that the script was given, or the lock as number 0;
---   free: the numbers of the free keys;
---   readers: nil for a semaphore, 1 for a read lock, and 0 for a free lock;
+--   free: the numbers of the free permits;
 --   is_released: the key has just been released, so an earlier call is repeated.
--- `caller` is empty for a release. For a join it has these fields:
---   process, is_reader: who joins;
+-- `caller` has these fields:
+--   process, is_reader: who joins, if anybody does;
 --   wanted: how many permits it can use;
 --   patience: for how many milliseconds it leaves a permit to a later process that was called for it.
 --     That one's attempt is probably under way, and would win.
@@ -127,127 +257,45 @@ end
 --   wait: the milliseconds until the caller may be due without a release;
 --   own: if the caller is due, the keys for it.
 local function call_due(room, queued, caller)
-  local result, gone = {wait = REACTION_TIME}, {}
-  local process, score = queued()
-  if not process then
-    return result
+  local pass = {room = room, queued = queued, caller = caller, gone = {}, wait = REACTION_TIME}
+  advance(pass)
+  if not pass.process then
+    return pass
   end
-  local now = milliseconds_now()
-  local calls = read_calls(room.calls, now)
-  if not calls then
+  pass.now = milliseconds_now()
+  pass.calls = read_calls(room.calls, pass.now)
+  if not pass.calls then
     return nil
   end
-  local is_free, pick = free_keys(room.free, calls, now - (caller.patience or 0))
-  local readers, has_recorded, has_reminded = room.readers, false, false
-
-  local function record(member, since, number)
-    record_call(room.calls, member, since, number)
-    has_recorded = true
+  room.rule(pass)
+  if pass.has_reminded and caller.process and not pass.own then
+    remind_those_ahead(pass)
   end
-
-  local function remind(member, number)
-    record(member, now, 1024 + number)
-    has_reminded = true
-    return tell(member, 'join:', room.keys[number])
+  for _, process in ipairs(pass.gone) do
+    remove(room.queue, room.calls, process)
   end
-
-  -- Returns whether the process keeps its place. A silent call only starts its time to react.
-  local function call(member, number, is_silent)
-    local earlier, recorded = calls[member], is_silent and SILENT or number
-    local is_news = not earlier or not earlier.is_reminder and earlier.number ~= recorded
-    local left = earlier and earlier.time + REACTION_TIME - now or REACTION_TIME
-    if left <= 0 and earlier.is_reminder then
-      -- If it was only frozen, this message makes it try when it wakes up, and then join again.
-      tell(member, 'free:', room.keys[number])
-      return false
-    end
-    local must_tell = is_news and not is_silent or room.is_released
-    if must_tell and not tell(member, 'free:', room.keys[number]) then
-      return false
-    elseif left <= 0 then
-      return remind(member, number)
-    elseif is_news then
-      record(member, earlier and earlier.time or now, recorded)
-    end
-    result.wait = math.min(result.wait, left)
-    return true
-  end
-
-  while process do
-    -- `is_reader` is nil for a semaphore, and `number` is the key for this process, if there is one.
-    local earlier, is_reader = calls[process], readers and score % 2 == 1
-    local can_share = is_reader and readers > 0 and readers < MOST_READERS
-    local number = earlier and is_free[earlier.number] and earlier.number or pick() or can_share and 0
-    if not number and is_reader == false and caller.is_reader and readers > 0 and not result.own then
-      -- This writer is not due, but keeps the caller from sharing the lock, so it must show that it lives.
-      if call(process, 0, true) then
-        result.other, process = process, queued()
-        break
-      end
-      table.insert(gone, process)
-    elseif not number then
-      if next(is_free) and not readers then
-        result.other, result.wait = process, math.min(result.wait, caller.patience)
-      end
-      break
-    elseif not readers and earlier and not room.keys[earlier.number] then
-      -- It was called for a permit that this script was not given.
-      number = nil
-    elseif process == caller.process then
-      result.own = {number}
-      record(process, now, number)
-    elseif call(process, number) then
-      result.other = result.other or process
-    else
-      table.insert(gone, process)
-      number = nil
-    end
-    if number then
-      is_free[number] = nil
-      readers = readers and (is_reader and readers + 1 or 0)
-    end
-    process, score = queued()
-  end
-
-  -- More unresponsive processes may follow. All that are ahead of the caller get their time at once.
-  while has_reminded and caller.process and not result.own and process and process ~= caller.process do
-    local earlier = calls[process]
-    if not (earlier and earlier.is_reminder) and not remind(process, 0) then
-      table.insert(gone, process)
-    end
-    process = queued()
-  end
-  -- Permits that no other process needs go to the caller's other tasks.
-  while result.own and #result.own < caller.wanted and pick() do
-    table.insert(result.own, pick())
-    is_free[pick()] = nil
-  end
-  for _, member in ipairs(gone) do
-    remove(room.queue, room.calls, member)
-  end
-  if has_recorded then
+  if pass.has_recorded then
     redis.call('PEXPIRE', room.calls, QUEUE_TTL)
   end
-  return result
+  return pass
 end
 
--- Calls whoever is due now that this key is free. `readers` is as in a room. Returns whether that is
--- a process other than `releaser`.
-local function call_next(queue, calls, key, number, readers, is_released, releaser)
+-- Calls whoever is due by this rule, after a release or a process's leaving. Returns whether that is a
+-- process other than `releaser`.
+local function call_next(queue, calls, key, number, rule, is_released, releaser)
   local first, score = head(queue)
   if not first then
     return false
   end
   -- A shortcut for the usual case: one process is due, and nobody has been called.
-  local is_only_one_due = not readers or readers == 0 and score % 2 == 0
+  local is_only_one_due = rule == call_for_permits or rule == call_for_lock and score % 2 == 0
   if is_only_one_due and redis.call('PTTL', calls) == -2 and tell(first, 'free:', key) then
     record_call(calls, first, milliseconds_now(), number)
     redis.call('PEXPIRE', calls, QUEUE_TTL)
     return first ~= releaser
   end
   local queued = members(queue)
-  local free = readers == 1 and {} or {number}
-  local room = {queue = queue, calls = calls, keys = {[number] = key}, free = free, readers = readers, is_released = is_released}
-  local result = queued and call_due(room, queued, {})
+  local room = {rule = rule, queue = queue, calls = calls, keys = {[number] = key}, free = {number}, is_released = is_released}
+  local result = queued and call_due(room, queued, {patience = 0})
   return result and result.other and result.other ~= releaser
 end

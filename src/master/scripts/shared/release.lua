@@ -16,5 +16,5 @@ if last then
   end
 end
 -- The share is gone, so an error would be a wrong answer. Waiters that can't be called poll (S19).
-local is_allowed, is_due = pcall(function() return KEYS[2] and call_next(KEYS[2], KEYS[3], KEYS[1], 0, 0, true) end)
+local is_allowed, is_due = pcall(function() return KEYS[2] and call_next(KEYS[2], KEYS[3], KEYS[1], 0, call_for_lock, true) end)
 return is_allowed and is_due and 2 or 1
