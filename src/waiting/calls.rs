@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::WaitLimits;
+use super::progress::WaitProgress;
 use crate::coordinator::local_queue::{Call as Message, Calls};
 use crate::core::{MasterSet, Quorum};
 use crate::master::queue::{Advice, Position};
@@ -16,6 +16,10 @@ use crate::settings::timing::{POLL_INTERVAL, REACTION_TIME, SCHEDULING_DELAY};
 
 /// A reply and a message that are received within this time have probably arrived together.
 const SAME_MOMENT: Duration = Duration::from_millis(1);
+
+/// By this time after a request was made, all earlier ones have joined, even on a server that has
+/// stalled for as long as P3 allows.
+const EARLIER_REQUESTS_JOIN_WITHIN: Duration = Duration::from_secs(2);
 
 /// What a waiter has heard since its last join. At least a quorum has taken that join.
 pub(super) struct Heard {
@@ -57,10 +61,10 @@ impl Heard {
     pub(super) fn of(
         replies: &Replies,
         messages: &Calls,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
         elapsed: Duration,
     ) -> Self {
-        let (masters, now) = (replies.masters(), replies.now());
+        let (masters, now, limits) = (replies.masters(), replies.now(), &progress.limits);
         let mut heard = Self {
             quorum: masters.settings.quorum,
             advice: SmallVec::new(),
@@ -86,7 +90,8 @@ impl Heard {
             let message = messages.latest.iter().find(|call| call.master == master);
             heard.add(master, (advice, now.since(replied)), message, lead);
         }
-        heard.add_reports(messages.changed);
+        let waited_before_join = progress.began.elapsed().saturating_sub(replies.elapsed());
+        heard.add_reports(messages.changed, waited_before_join);
         heard
     }
 
@@ -138,13 +143,14 @@ impl Heard {
     ///
     /// A holder that calls nobody sends its release to all masters at once, and may ask again as soon as
     /// they have answered. So one report stands in for all its missing calls. But no master has looked
-    /// at its queue, so a fair request must ask whether it is still the earliest.
-    fn add_reports(&mut self, changed: MasterSet) {
+    /// at its queue, so a fair request must ask whether it is still the earliest, unless all earlier
+    /// requests had joined before it did. That question takes a round trip, and so loses the race.
+    fn add_reports(&mut self, changed: MasterSet, waited_before_join: Duration) {
         let unannounced = self.unannounced();
         if changed.intersection(unannounced).is_empty() {
             return;
         }
-        if self.is_fair {
+        if self.is_fair && waited_before_join < EARLIER_REQUESTS_JOIN_WITHIN {
             self.doubtful = self.doubtful.union(unannounced);
         } else {
             self.reported = unannounced;

@@ -52,6 +52,8 @@ pub(super) struct Waiter<'a> {
     arrival: Option<(Instant, u64)>,
     /// How often a quorum has called the request since the masters last told it to wait.
     futile_calls: u32,
+    /// The request has joined again after its first call was futile; see [`Self::record_refusal`].
+    has_kept_turn: bool,
     /// How often the request has joined again without a call.
     polls: u32,
     watch: Watch,
@@ -84,6 +86,7 @@ impl<'a> Waiter<'a> {
             progress,
             arrival: None,
             futile_calls: 0,
+            has_kept_turn: false,
             polls: 0,
             watch: Watch::new(),
             round_trip: Duration::ZERO,
@@ -170,9 +173,10 @@ impl<'a> Waiter<'a> {
                         None => Trigger::called_by(callers),
                     });
                 }
-                // Only an attempt can show whether the other masters would grant the lock. And waiters
-                // that reach those masters may need the calls that this one is blocking.
-                // But a key that expires on one master after the other must not cost it its place.
+                // Some masters have called this waiter, and the others have not taken its join. If
+                // that lasts, it leaves the queues and backs off: an attempt may still succeed, and
+                // a waiter that reaches all masters needs the calls that this one is holding. It
+                // lasts only a moment if a dead holder's key expires on one master after the other.
                 Outcome::JoinAgain { is_stuck: true } => {
                     if stuck_since.get_or_insert_with(Instant::now).elapsed() >= WAKE_REACTION {
                         return None;
@@ -241,7 +245,7 @@ impl<'a> Waiter<'a> {
             if !calls.changed.is_empty() && !self.watch.take_report() {
                 calls.changed = MasterSet::EMPTY;
             }
-            let heard = Heard::of(replies, &calls, &self.progress.limits, began.elapsed());
+            let heard = Heard::of(replies, &calls, self.progress, began.elapsed());
             self.progress.record_behind(heard.is_behind());
             let mut time = match heard.next(poll_delay) {
                 Next::Try(callers) => {
@@ -268,7 +272,7 @@ impl<'a> Waiter<'a> {
                 }
             };
             if heard.is_busy() {
-                self.futile_calls = 0;
+                (self.futile_calls, self.has_kept_turn) = (0, false);
                 place.with_queue(|queue| queue.record_busy(time));
             }
             if can_watch && heard.is_unannounced() {
@@ -316,10 +320,11 @@ impl<'a> Waiter<'a> {
     }
 
     /// Asks the masters whether an earlier request is ahead of this fair one, which has not been
-    /// called. If its wait is over, it gives its place up right behind that question.
+    /// called.
     ///
-    /// In an overload, each request is first only in its last moments. If it kept its place until the
-    /// answer came, the next one would never be first in time, and nobody would get the lock.
+    /// If the request's wait is over, it leaves the queues as soon as the question is sent. In an
+    /// overload, each request becomes the first only as its wait ends. If it stayed until the answer
+    /// came, the wait of the next would end before that one is first, and nobody would get the lock.
     pub(super) async fn is_behind(&mut self, place: &mut Option<Place>) -> bool {
         let Some(head) = place.as_ref().filter(|place| place.is_head()) else {
             return true;
@@ -345,10 +350,12 @@ impl<'a> Waiter<'a> {
 
     /// Records why the last attempt has failed.
     pub(super) fn record_refusal(&mut self, refused: &LockError, place: Option<&Place>) {
-        // The first fair waiter would lose its turn in a backoff. So after a stall, it joins once more.
-        let keeps_turn = self.progress.limits.is_fair && self.futile_calls == 1 && place.is_some();
+        // A request whose attempt has found no quorum leaves the queues, and backs off. That would cost
+        // a fair request its turn after a short stall, so it first joins once more.
+        let was_just_called = self.futile_calls == 1 && !self.has_kept_turn;
+        let keeps_turn = self.progress.limits.is_fair && was_just_called && place.is_some();
         self.record_quorum(matches!(refused, LockError::Taken { .. }) || keeps_turn);
-        self.futile_calls += u32::from(keeps_turn);
+        self.has_kept_turn |= keeps_turn;
     }
 
     /// Records whether a quorum has answered the last attempt or read.

@@ -117,7 +117,7 @@ fn p3_one_report_stands_in_for_the_calls_of_a_holder_that_makes_none() {
             is_fair,
             ..heard(words)
         };
-        heard.add_reports(MasterSet::only(0));
+        heard.add_reports(MasterSet::only(0), Duration::ZERO);
         assert_eq!(heard.next(POLL_DELAY), expected, "{words}");
     }
 }

@@ -91,7 +91,7 @@ fn p3_a_hung_master_does_not_delay_a_report() {
 }
 
 #[test]
-fn p3_a_fair_request_joins_again_before_it_acts_on_a_report() {
+fn p3_a_new_fair_request_joins_again_before_it_acts_on_a_report() {
     play(3, async |world| {
         run_everywhere(world, "SET a theirs PX 9000");
         let waiter = tokio::spawn(connect(world).await.lock("a").fair().into_future());
@@ -107,6 +107,21 @@ fn p3_a_fair_request_joins_again_before_it_acts_on_a_report() {
         drop(waiter.await.unwrap().unwrap());
         assert_eq!(count(world, "SET a "), 1);
     });
+}
+
+#[test]
+fn p3_a_fair_request_gets_the_lock_between_two_turns_of_another_library() {
+    for masters in [1, 3] {
+        play(masters, async |world| {
+            run_everywhere(world, "SET a theirs PX 9000");
+            let waiter = tokio::spawn(connect(world).await.lock("a").fair().into_future());
+            sleep(ms(3_000)).await;
+            run_everywhere(world, "DEL a");
+            sleep(3 * ROUND_TRIP / 2).await;
+            assert!(waiter.is_finished());
+            drop(waiter.await.unwrap().unwrap());
+        });
+    }
 }
 
 #[test]
