@@ -117,6 +117,7 @@ impl<K> Request<K> {
             // Whether the keys outlive the lease, so that the lock survives a failover.
             has_margin: self.options.has_margin(),
             is_leader: self.options.is_leader,
+            streak: None,
             demands: Demands {
                 lasting_key: self.options.is_job || !self.options.min_hold.is_zero(),
                 order: self.options.is_fair && self.wait_limits()?.is_fair,

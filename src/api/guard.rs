@@ -67,7 +67,7 @@ pub struct Guard {
 pub struct Released {
     /// The number of masters that have removed the lock. The number is less than `masters` if some
     /// masters had not granted the lock, or have not answered yet. The release goes on in the
-    /// background until they answer.
+    /// background until they answer. It is 0 if the next task of this process has taken the lock over.
     pub removed: usize,
     /// The total number of masters.
     pub masters: usize,
@@ -88,10 +88,11 @@ impl Guard {
         self.lease.resource()
     }
 
-    /// The value of the lock's key on the masters, which is unique to this holder.
+    /// The value of the lock's key on the masters, which is unique to this holder. A lock whose
+    /// token was read is never [passed to the next task](Self::release).
     #[doc(alias = "val")]
     pub fn token(&self) -> &str {
-        self.lease.claim().token().as_str()
+        self.lease.show_token()
     }
 
     /// The time that is left of the lease, or zero if the lease has ended. Time during which the
@@ -374,7 +375,11 @@ impl Guard {
     /// # }
     /// ```
     ///
-    /// The call waits for a quorum within the long [master
+    /// If the next task of this process waits for the same lock on the same terms, it may take over the
+    /// lease instead, and nothing is sent. `Ok` then means that the lease was valid. Sections do the
+    /// same, and [S30](crate::guide::specification#the-rules) has the conditions.
+    ///
+    /// Otherwise the call waits for a quorum within the long [master
     /// timeout](crate::Builder::master_timeout), 1 s by default. It then waits briefly for the
     /// other masters: for as long as the quorum took, or 5 ms if that is more. This extra wait ends
     /// early once the whole call has lasted for the short master timeout, 50 ms by default. There is
@@ -419,6 +424,11 @@ impl Guard {
             // to the parent process, so nothing is sent.
             let report = RoundReport::default();
             return (Err(ReleaseError::NotHeld { report }), false);
+        }
+        if !lease_was_over && self.lease.pass_on() {
+            self.is_released = true;
+            let (removed, masters) = (0, self.lease.masters().all.len());
+            return (Ok(Released { removed, masters }), false);
         }
         // Read the reason for the loss first, because the release ends the lease with a reason of
         // its own.
@@ -513,7 +523,7 @@ impl fmt::Debug for Guard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Guard")
             .field("resource", &String::from_utf8_lossy(self.resource()))
-            .field("token", &self.token())
+            .field("token", &self.lease.claim().token().as_str())
             .field("remaining", &self.remaining())
             .finish_non_exhaustive()
     }

@@ -91,7 +91,7 @@ impl LeaseHandle {
 
     /// The value of the lock's key on the masters, which is unique to this holder.
     pub fn token(&self) -> &str {
-        self.lease.claim().token().as_str()
+        self.lease.show_token()
     }
 
     /// The fencing token, if the lock was requested with [`fenced`](crate::Request::fenced); see
@@ -251,7 +251,7 @@ impl fmt::Debug for LeaseHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LeaseHandle")
             .field("resource", &String::from_utf8_lossy(self.resource()))
-            .field("token", &self.token())
+            .field("token", &self.lease.claim().token().as_str())
             .field("remaining", &self.remaining())
             .finish_non_exhaustive()
     }

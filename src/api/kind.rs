@@ -125,7 +125,11 @@ impl Kind for Plain {
     const CAN_BE_FAIR: bool = true;
 
     async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
-        let lock = Exclusive::new(request.target(&request.resource)?);
+        let mut target = request.target(&request.resource)?;
+        if request.options.allows_streak() {
+            target.allow_streak();
+        }
+        let lock = Exclusive::new(target);
         request.acquire(&lock, progress).await
     }
 }

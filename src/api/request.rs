@@ -96,6 +96,16 @@ impl Options {
         self.is_auto_extended() && self.survive_failover.unwrap_or(!self.has_own_ttl)
     }
 
+    /// Whether nothing would show that the lease was taken over from another task (S30). A request with
+    /// its own attempts and backoff reads the key when its turn comes, and would find the lock taken.
+    pub(super) fn allows_streak(&self) -> bool {
+        self.is_auto_extended()
+            && self.min_hold.is_zero()
+            && self.max_hold == Duration::MAX
+            && !self.retry.is_paced()
+            && !(self.is_fair || self.is_job || self.is_leader)
+    }
+
     pub(super) fn intent(&self) -> Intent {
         if !self.is_open_ended && !self.is_leader {
             Intent::Release

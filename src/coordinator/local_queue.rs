@@ -21,10 +21,11 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 
 pub(crate) use self::messages::{Call, Calls};
-pub(crate) use self::task::{Access, Task};
+pub(crate) use self::task::{Access, AnyHeir, Task};
 use super::lock_status::{LockStatus, RefusalKind};
+use crate::core::streak::SHORTEST_STREAK;
 use crate::format::token::ClientName;
-use crate::settings::timing::{JOIN_TIMEOUT, LONGEST_LOCAL_STREAK, POLL_INTERVAL, WAKE_REACTION};
+use crate::settings::timing::{JOIN_TIMEOUT, POLL_INTERVAL, WAKE_REACTION};
 
 /// The tasks of this process that want one lock. The queue exists while one of them wants the lock
 /// or holds it exclusively, so it always has a head.
@@ -164,6 +165,23 @@ impl LocalQueue {
         self.last_fair = self.last_fair.max(Some(arrival));
     }
 
+    /// Records that the task with this arrival number would take over a lease.
+    pub(crate) fn mark_heir(&mut self, arrival: u64, heir: AnyHeir) {
+        let task = self.waiting.get_mut(&arrival).unwrap_or(&mut self.head);
+        if task.arrival == arrival {
+            task.heir = Some(heir);
+        }
+    }
+
+    /// Records that the holder, which is about to leave, has passed its lease to the next task.
+    pub(crate) fn record_takeover(&mut self, holder: &Task) {
+        if self.is_head(holder.arrival) && self.head_holds_lock {
+            self.last_served = Some(holder.arrival);
+            self.head_turn = Turn::HandedOver;
+        }
+        self.debug_assert_invariants();
+    }
+
     /// Gives the task its turn if it is the head, or the first to ask since the queue became
     /// overdue. Otherwise returns when to ask again.
     pub(crate) fn take_turn(&mut self, arrival: u64) -> Result<Turn, Instant> {
@@ -301,14 +319,14 @@ impl LocalQueue {
     }
 
     /// Prefers the next local task, until this process has kept the lock to itself for
-    /// [`LONGEST_LOCAL_STREAK`].
+    /// [`SHORTEST_STREAK`].
     fn choose_successor_of_head(&mut self) -> Successor {
         if let Some((_, next)) = self.waiting.first_key_value() {
             // A reader keeps its share, so only another reader can follow it at once.
             let has_room = self.head_holds_lock || next.access == Access::Shared;
             if next.client == self.head.client {
                 let streak_began = self.streak_began.get_or_insert_with(Instant::now);
-                if has_room && streak_began.elapsed() <= LONGEST_LOCAL_STREAK {
+                if has_room && streak_began.elapsed() <= SHORTEST_STREAK {
                     self.head_turn = Turn::HandedOver;
                     return Successor::LocalTask;
                 }
@@ -424,6 +442,17 @@ impl LocalQueue {
         }
     }
 
+    /// The next task, if it may take over the holder's lease in a streak of this length.
+    pub(crate) fn heir_of(&self, holder: &Task, streak: Duration) -> Option<AnyHeir> {
+        let (_, next) = self.waiting.first_key_value()?;
+        let is_its_turn = self.is_head(holder.arrival)
+            && self.head_holds_lock
+            && !self.keeps_order()
+            && next.client == holder.client
+            && self.streak_began?.elapsed() <= streak;
+        next.heir.clone().filter(|_| is_its_turn)
+    }
+
     /// Whether the holder's successor joins over other connections, and so may overtake the release.
     pub(crate) fn may_be_overtaken(&self, holder: &Task) -> bool {
         let next = self.waiting.values().next();
@@ -439,6 +468,15 @@ impl LocalQueue {
             Some(&self.head.arrival)
         };
         next.is_some_and(|next| Some(*next) <= self.last_fair)
+    }
+
+    /// The permits that the head's join was offered at once, which shows that no other process waits.
+    pub(super) fn uncontended_permits(&self) -> impl Iterator<Item = u16> {
+        let is_uncontended = matches!(self.head.access, Access::OneOf(_))
+            && self.head_state == HeadState::Joined
+            && !self.has_met_others;
+        let calls = self.calls.latest.iter().filter(move |_| is_uncontended);
+        calls.map(|call| call.number)
     }
 
     pub(super) fn head_holds_lock(&self) -> bool {

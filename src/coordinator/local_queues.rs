@@ -74,6 +74,7 @@ impl LocalQueues {
             wake_up,
             client,
             access,
+            heir: None,
         };
         if let Some(queue) = table.by_key.get_mut(key) {
             queue.enter(&task);
@@ -105,6 +106,13 @@ impl LocalQueues {
             // The reply to the release shows whether others wait, but a slow master's reply comes
             // after the next request.
             table.record_others_wait(key);
+        } else {
+            // The holder of such a permit would otherwise take it for contended, and have the next
+            // request join first too, for ever.
+            for number in queue.uncontended_permits() {
+                *table.others_waited_at(key) = None;
+                *table.others_waited_at(&permits::permit(key, number)) = None;
+            }
         }
         drop(table);
         Some(queue.into_remainder())

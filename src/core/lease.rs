@@ -45,6 +45,11 @@ impl Terms {
         self.ttl
     }
 
+    /// A new holder must have more than this left of its lease.
+    pub(crate) const fn min_validity(self) -> Duration {
+        self.min_validity
+    }
+
     /// The time that a round has to win: the TTL minus the drift and the minimum validity. A round
     /// that takes this long or longer fails.
     pub(crate) fn window(self) -> Duration {

@@ -29,6 +29,7 @@
 // | `Contact` | whether a sentinel would have heard of a failover |
 // | `Grant`, `Takeover` | whether a holder keeps the vote of a master that restarted |
 // | `ExtendStep`, `ExtendReply` | what an extension sends to one master, and how the reply counts as a vote |
+// | `streak::Offer` | whether the next task of a process may take over a lease |
 // | `TicketCopies` | whether a lock that was handed over may be resumed after masters have restarted |
 
 mod backoff;
@@ -48,6 +49,7 @@ pub(crate) mod record;
 mod renewal;
 mod round;
 pub(crate) mod server_clock;
+pub(crate) mod streak;
 mod switchover;
 mod tally;
 mod ticket;

@@ -41,9 +41,13 @@ impl<'a> Exclusive<'a> {
         progress: &WaitProgress,
         on_sent: impl FnOnce(),
     ) -> Result<Arc<LeaseState>, LockError> {
+        if let Some(lease) = self.target.take_over(place) {
+            return Ok(lease);
+        }
         let expected = trigger.expected(&self.target.masters);
-        let (claim, lease) =
+        let (mut claim, lease) =
             attempt::run(&self.target, self.take, expected, progress, on_sent).await?;
+        self.target.begin_streak(&mut claim, progress.began);
         Ok(self.target.hold(claim, lease, place.take()))
     }
 }

@@ -168,6 +168,7 @@ impl PendingMarker {
             has_margin: false,
             is_leader: false,
             demands: Demands::default(),
+            streak: None,
         };
         let mut claim = attempt::send_to_all_but(marker.refused_by, &target, Action::Restore(life));
         let wait = progress.attempt_timeout();

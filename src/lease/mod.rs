@@ -54,6 +54,7 @@
 //! | `limits.rs` | how long automatic extension may go on |
 //! | `reserve.rs` | an extension that the holder asks for |
 //! | `min_hold.rs` | a longer life for the key of a new lock, which moves no deadline |
+//! | `streak.rs` | passing a lease to the next task of the process |
 //! | `monitor/` | the background work for a held lock, and when it runs |
 //! | `telemetry.rs` | logs and metrics |
 //! | `target.rs` | what a request locks, and the lease that its attempt wins |
@@ -68,6 +69,7 @@ pub(crate) mod monitor;
 mod reserve;
 mod stale;
 mod state;
+mod streak;
 pub(crate) mod target;
 pub(crate) mod telemetry;
 

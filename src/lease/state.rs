@@ -16,6 +16,7 @@ use super::extension_log::{ExtensionFaults, ExtensionLog};
 use super::limits::ExtensionLimits;
 use super::loss::LossReason;
 use super::monitor::{self, MonitorSchedule};
+use super::streak::TokenUse;
 use super::telemetry::{HoldTelemetry, log_loss};
 use crate::coordinator::Masters;
 use crate::core::record::{Extension, LockRecord};
@@ -53,6 +54,7 @@ pub(crate) struct LeaseState {
     /// The permit's number, if the lock is a semaphore permit.
     permit: OnceLock<u16>,
     repair_hook: OnceLock<RepairHook>,
+    pub(super) token_use: TokenUse,
 }
 
 /// Called with the index of each master on which the lock's key was put back.
@@ -100,6 +102,7 @@ impl LeaseState {
             telemetry: HoldTelemetry::begin(),
             permit: OnceLock::new(),
             repair_hook: OnceLock::new(),
+            token_use: TokenUse::default(),
         });
         monitor::start_if_at_risk(&lease);
         lease

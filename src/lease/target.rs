@@ -11,6 +11,7 @@ use crate::core::{Lease, Terms};
 use crate::master::Demands;
 use crate::round::claim::Claim;
 use crate::round::place::Place;
+use crate::round::streak::StreakTerms;
 
 /// How many locks of one request are acquired or extended at a time. More would delay other locks
 /// on the same connections.
@@ -30,6 +31,8 @@ pub(crate) struct Target<'a> {
     /// Whether the lock is that of a leader election. The token then marks its holder as a leader.
     pub(crate) is_leader: bool,
     pub(crate) demands: Demands,
+    /// Set if the request may pass its lease on to another task, or take one over (S30).
+    pub(crate) streak: Option<StreakTerms>,
 }
 
 impl Target<'_> {
@@ -44,6 +47,7 @@ impl Target<'_> {
             has_margin: self.has_margin,
             is_leader: self.is_leader,
             demands: self.demands,
+            streak: None,
         }
     }
 

@@ -15,6 +15,7 @@ use crate::format::token::Token;
 use crate::master::{Action, Command};
 use crate::round::place::Place;
 use crate::round::replies::Replies;
+use crate::round::streak::Streak;
 use crate::runtime::mutex::lock;
 use crate::runtime::scheduler::Timer;
 
@@ -31,6 +32,8 @@ pub(crate) struct Claim {
     pub(crate) has_margin: bool,
     /// The fencing token (S16), once a quorum knows it.
     pub(crate) fence: Option<u64>,
+    /// Set if the next task of this process may take over the lease (S30).
+    pub(crate) streak: Option<Streak>,
     sent: Mutex<Sent>,
 }
 
@@ -95,12 +98,38 @@ impl Claim {
             take,
             has_margin,
             fence: None,
+            streak: None,
             sent: Mutex::new(Sent {
                 takes,
                 record,
                 place: None,
             }),
         })
+    }
+
+    /// Moves the duty to release the key to a new claim. Also returns the holder's place.
+    pub(super) fn split_off(&self) -> (Box<Self>, Option<Place>) {
+        let now = self.masters.clock.now();
+        let mut sent = self.sent();
+        let record = sent.record().clone();
+        sent.record.release(Via::Own, now);
+        let claim = Self {
+            coordinator: self.coordinator.clone(),
+            masters: self.masters.clone(),
+            key: self.key.clone(),
+            token: self.token.clone(),
+            streak: self.streak.clone().map(|streak| Streak {
+                taken_over_at: Some(now),
+                ..streak
+            }),
+            sent: Mutex::new(Sent {
+                takes: sent.takes.take(),
+                record,
+                place: None,
+            }),
+            ..*self
+        };
+        (claim.into(), sent.place.take())
     }
 
     pub(crate) fn masters(&self) -> &Arc<Masters> {
@@ -138,8 +167,10 @@ impl Claim {
         self.coordinator.background_masters(&self.masters)
     }
 
+    /// When the request was sent, or the lease was taken over.
     pub(crate) fn asked_at(&self) -> Moment {
-        self.sent().takes.started()
+        let taken_over_at = self.streak.as_ref().and_then(|streak| streak.taken_over_at);
+        taken_over_at.unwrap_or_else(|| self.sent().takes.started())
     }
 
     pub(super) fn command(&self, action: Action) -> Arc<Command> {
@@ -169,8 +200,12 @@ impl Claim {
             .restart_min_hold(self.masters.clock.now());
     }
 
+    /// Does nothing for a lease that was taken over, which may have been extended since the request.
     pub(crate) fn record_win(&mut self, lease: Lease) {
-        self.sent_mut().record.record_win(lease);
+        let streak = self.streak.as_ref();
+        if streak.is_none_or(|streak| streak.taken_over_at.is_none()) {
+            self.sent_mut().record.record_win(lease);
+        }
     }
 
     pub(crate) fn token(&self) -> &Token {

@@ -13,6 +13,7 @@ pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod replies;
 mod slot;
+pub(crate) mod streak;
 
 use std::mem;
 use std::task::{Context, Poll, ready};

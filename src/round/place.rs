@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::timeout_at;
 
@@ -12,6 +13,8 @@ use crate::core::Lease;
 use crate::format::permits;
 use crate::format::token::ClientName;
 use crate::master::Command;
+use crate::round::claim::Claim;
+use crate::round::streak::{Heir, StreakTerms};
 
 /// A place in a local queue. Dropping it lets the next task go ahead, or else the next process.
 pub(crate) struct Place {
@@ -19,6 +22,8 @@ pub(crate) struct Place {
     key: Arc<[u8]>,
     task: Task,
     has_left: bool,
+    /// Where the holder leaves its lease for this task.
+    heir: Option<Arc<Heir>>,
 }
 
 impl Place {
@@ -39,6 +44,7 @@ impl Place {
             key: key.clone(),
             task,
             has_left: false,
+            heir: None,
         };
         (place, is_first)
     }
@@ -79,6 +85,31 @@ impl Place {
         self.with_queue(|queue| queue.become_holder(&self.task, validity));
     }
 
+    /// Lets a holder on the same terms pass its lease to this task.
+    pub(crate) fn accept_takeover(&mut self, terms: &StreakTerms) {
+        if self.heir.is_none() {
+            let heir = self.heir.insert(Heir::new(terms.clone())).clone();
+            self.with_queue(|queue| queue.mark_heir(self.task.arrival, heir));
+        }
+    }
+
+    /// Takes the lock that a holder has passed to this task, if any.
+    pub(crate) fn take_over(&self) -> Option<(Box<Claim>, Lease)> {
+        self.heir.as_ref()?.take()
+    }
+
+    /// See [`LocalQueue::heir_of`].
+    pub(super) fn heir(&self, streak: Duration) -> Option<Arc<Heir>> {
+        let heir = self.with_queue(|queue| queue.heir_of(&self.task, streak))??;
+        heir.downcast().ok()
+    }
+
+    /// Called once the next task has been offered the lease. Wakes that task.
+    pub(super) fn finish_takeover(mut self) {
+        self.with_queue(|queue| queue.record_takeover(&self.task));
+        self.leave(false);
+    }
+
     /// See [`LocalQueue::forgo_turn`].
     pub(crate) fn forgo_turn(&self) {
         self.with_queue(|queue| queue.forgo_turn(self.task.arrival));
@@ -109,6 +140,10 @@ impl Place {
     /// queues.
     fn leave(&mut self, must_call_next: bool) {
         self.has_left = true;
+        // The release of a lease that was not taken over must come before the next task's attempt.
+        if let Some(heir) = self.heir.take() {
+            heir.close();
+        }
         let remainder = self
             .masters
             .local_queues

@@ -370,9 +370,8 @@ pub(crate) const WATCH_BURST: Duration = WATCH_INTERVAL.saturating_mul(4);
 /// this, as when it has first read them, or they were set.
 pub(crate) const ARRIVAL_TOLERANCE: Duration = ms(20);
 
-/// For how long the tasks of a process hand a lock to one another before another process is woken:
-/// about ten hand-overs of a short section.
-pub(crate) const LONGEST_LOCAL_STREAK: Duration = ms(10);
+/// A lease that was passed to a task is released if that task has not taken it within this time.
+pub(crate) const TAKEOVER_TIMEOUT: Duration = ms(100);
 
 /// How often admission control checks the capacity while requests wait.
 pub(crate) const ADMISSION_TICK: Duration = ms(1);

@@ -35,7 +35,7 @@ use crate::text::Rounded;
 /// A request for several locks makes its attempts concurrently, so `state` is behind a mutex.
 pub struct WaitProgress {
     pub(crate) limits: WaitLimits,
-    pub(super) began: Instant,
+    pub(crate) began: Instant,
     /// The lock's TTL, on which the length of a quarantine depends.
     ttl: Ttl,
     /// The state that all locks of the `Redlock` share. The request needs it for the length of the

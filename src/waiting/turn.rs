@@ -86,11 +86,15 @@ pub(super) async fn wait<'a>(
     if progress.limits.is_fair {
         queued.with_queue(|queue| queue.mark_fair(queued.arrival()));
     }
+    if let Some(terms) = &contender.target().streak {
+        queued.accept_takeover(terms);
+    }
     memory.position = Some(queued.arrival());
     if let Some(refusal_kind) = refusal_kind {
         queued.with_queue(|queue| queue.record_refusal(refusal_kind));
     }
     progress.record_queued();
+    let queued = &*queued;
 
     // 4. Sleep until the next attempt is due. Normally a queue wakes the request when the lock
     //    is released. If no queue can help, the request sleeps for a jittered backoff instead.

@@ -38,5 +38,6 @@ mod sections;
 mod several;
 mod shared;
 mod shutdown;
+mod streak;
 mod tickets;
 mod waiting;

@@ -1,5 +1,6 @@
 //! A request in a local queue, and the kind of lock that it wants.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use tokio::sync::Notify;
@@ -16,7 +17,12 @@ pub(crate) struct Task {
     /// Identifies the connections that the task uses. Each runtime has its own.
     pub(crate) client: ClientName,
     pub(crate) access: Access,
+    /// Set if the task waits, and would take over the holder's lease.
+    pub(crate) heir: Option<AnyHeir>,
 }
+
+/// A `round::streak::Heir`, which belongs to a higher layer.
+pub(crate) type AnyHeir = Arc<dyn Any + Send + Sync>;
 
 /// How many requests can hold a lock at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

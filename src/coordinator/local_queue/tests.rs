@@ -16,6 +16,7 @@ fn queue_of<const N: usize>(access: Access) -> (LocalQueue, [Task; N]) {
         wake_up: Arc::default(),
         client,
         access,
+        heir: None,
     });
     let mut queue = LocalQueue::new(tasks[0].clone(), false);
     for task in &tasks[1..] {
@@ -56,7 +57,7 @@ async fn p3_local_hand_overs_end_after_the_longest_streak() {
     let (mut queue, [first, second, _]) = queue_of(Access::Exclusive);
     queue.become_holder(&first, VALIDITY);
     assert!(queue.on_wanted(first.client));
-    advance(LONGEST_LOCAL_STREAK).await;
+    advance(SHORTEST_STREAK).await;
     assert_eq!(queue.choose_successor(&first), Successor::LocalTask);
     queue.leave(0);
     assert_eq!(queue.take_turn(1), Ok(Turn::HandedOver));

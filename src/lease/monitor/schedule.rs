@@ -94,6 +94,12 @@ impl MonitorSchedule {
         lock(&self.state).phase != Phase::NotStarted
     }
 
+    /// Whether the monitor is not running, and has no master to ask.
+    pub(in crate::lease) fn is_at_rest(&self) -> bool {
+        let state = lock(&self.state);
+        matches!(state.phase, Phase::NotStarted | Phase::IdleUntil(_)) && state.suspects.is_empty()
+    }
+
     /// Whether the lease is subscribed to changes of its key. That is so from the monitor's first
     /// run until the lease ends.
     pub(super) fn is_watching(&self) -> bool {

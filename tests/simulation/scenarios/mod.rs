@@ -29,6 +29,7 @@ mod release_order;
 mod runtimes;
 mod several;
 mod shared;
+mod streak;
 mod tickets;
 mod ties;
 mod unrelated_servers;

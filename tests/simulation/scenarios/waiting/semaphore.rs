@@ -131,3 +131,32 @@ fn p3_scattered_clients_beside_two_slow_masters_are_not_starved_of_permits() {
         run_with_seed(seed, &plan);
     }
 }
+
+#[test]
+fn a_task_that_is_left_alone_takes_its_permit_with_two_commands_again() {
+    for masters in [1, 3] {
+        super::play(masters, async |world| {
+            let take_turns = async |redlock: &redquorum::Redlock, count| {
+                for _ in 0..count {
+                    let permit = redlock.lock("a").one_of(1).await.unwrap();
+                    tokio::time::sleep(ms(1)).await;
+                    permit.release().await.unwrap();
+                }
+            };
+            let (lone, rival) = (super::connect(world).await, super::connect(world).await);
+            tokio::join!(take_turns(&lone, 60), take_turns(&rival, 10));
+            let commands = || {
+                let log = world.log.borrow();
+                let is_command = |line: &&String| line.contains("c0 to m0");
+                log.lines().iter().filter(is_command).count()
+            };
+            let before = commands();
+            take_turns(&lone, 20).await;
+            assert!(
+                (40..=44).contains(&(commands() - before)),
+                "{}",
+                commands() - before
+            );
+        });
+    }
+}
