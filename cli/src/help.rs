@@ -157,12 +157,12 @@ JSON fields:
   The lock's `state` is free, held or unclear, and the exit status is 0 for all three. Only
   unclear comes with a `fault`, which gives the cause.
 
-  `owner` is the label that the holder has given itself. `token` is the value of the lock's key,
-  not a fencing token. If the key may belong to another library, its value may be private, so the
-  command prints that value only in this field.
+  `owner` is the holder's label: by default the name of its program, or for this command that of
+  its host. `token` is the value of the lock's key, not a fencing token. If the key may belong to
+  another library, its value may be private, so the command prints that value only in this field.
 
   `since` is when the holder acquired the lock, in UTC by its own clock. `host`, `pid` and `since`
-  are null if the key lacks them, as for an elected leader or a holder without a label.
+  are null if the key lacks them, as for a detached lock or some locks of older clients.
 
   Each marker has the same fields as a lock of `list`. If the masters can't be scanned, `markers`
   is null, and `markers_fault` says why. The JSON is printed only when the scan ends. The holders
@@ -212,8 +212,7 @@ Columns:
   changes   The number of new holders that `top` has seen.
   extended  A recent extension shows that the holder's process is alive.
   left      If the extensions have stopped, the lock expires after this time.
-  process   The holder's process and host. Only a holder with an `owner` states them, and an
-            elected leader does not.
+  process   The holder's process and host, if the lock states them.
 
 States:
   stuck   The lock has had the same holder for --stuck-after, and other processes are waiting for

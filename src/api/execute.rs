@@ -14,6 +14,7 @@ use crate::api::kind::Kind;
 use crate::api::request::{Options, Request};
 use crate::core::{Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
+use crate::format::origin::MAX_LABEL_LEN;
 use crate::lease::target::Target;
 use crate::lease::{lengthen_to_min_hold, monitor, telemetry};
 use crate::master::Demands;
@@ -118,6 +119,7 @@ impl<K> Request<K> {
             has_margin: self.options.has_margin(),
             is_leader: self.options.is_leader,
             streak: None,
+            owner: self.options.owner.clone(),
             demands: Demands {
                 lasting_key: self.options.is_job || !self.options.min_hold.is_zero(),
                 order: self.options.is_fair && self.wait_limits()?.is_fair,
@@ -228,6 +230,11 @@ impl<K> Request<K> {
         }
         if is_helper_key(&key) {
             return Err(InvalidRequest::ReservedKey { key: as_text(&key) });
+        }
+        if let Some(length) = self.options.owner.as_deref().map(str::len)
+            && !(1..=MAX_LABEL_LEN).contains(&length)
+        {
+            return Err(InvalidRequest::Owner { length });
         }
         let Options { ttl, min_hold, .. } = self.options;
         if min_hold > ttl {

@@ -33,8 +33,8 @@ pub enum Inspection {
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
-    /// The holder's label, if the holder has set one; see
-    /// [`Builder::owner`](crate::Builder::owner).
+    /// The holder's [label](crate::Builder::owner), by default its program's name. `None` for
+    /// another library's lock, a detached lock, or an older client that has set no label.
     pub owner: Option<String>,
     /// The value of the lock's key on the masters, which is the [token of the holder's
     /// guard](crate::Guard::token). Don't display a [foreign](Self::is_foreign) value, which may be

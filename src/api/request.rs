@@ -57,7 +57,7 @@ pub struct Request<K = Plain> {
 }
 
 /// The options of a request. Most are documented at the method of `Request` with the same name.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Options {
     pub(crate) ttl: Duration,
     /// Whether `ttl` is the request's own, and not the builder's.
@@ -74,6 +74,8 @@ pub(crate) struct Options {
     pub(super) heartbeat: Duration,
     pub(crate) min_hold: Duration,
     pub(crate) finish_on_loss: bool,
+    /// The request's own label, which replaces the client's.
+    pub(crate) owner: Option<Arc<str>>,
     /// Whether this is the lock of a leader election. A leader holds its lock indefinitely on
     /// purpose, so the lock's age is not reported, and the token marks the holder as a leader.
     pub(crate) is_leader: bool,
@@ -136,6 +138,7 @@ impl Request {
                 heartbeat: Duration::MAX,
                 min_hold: Duration::ZERO,
                 finish_on_loss: false,
+                owner: None,
                 is_leader: false,
                 is_job: false,
                 is_open_ended: false,
@@ -513,6 +516,24 @@ impl<K: Kind> Request<K> {
         self.options.finish_on_loss = true;
         self
     }
+
+    /// Labels this request's locks, and the marker of its job, in place of the [client's
+    /// label](crate::Builder::owner). Others can then see for which work a lock is held.
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock, id: u64) -> anyhow::Result<()> {
+    /// let request = redlock.lock("stock:42").owner(format!("request-{id}"));
+    /// request.hold(async |_lease| println!("`redquorum who` shows the id")).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The label is any text of 1 to 64 bytes, and must not contain a secret. With another length,
+    /// the request fails with [`InvalidRequest::Owner`](crate::InvalidRequest::Owner).
+    pub fn owner(mut self, label: impl AsRef<str>) -> Self {
+        self.options.owner = Some(label.as_ref().into());
+        self
+    }
 }
 
 impl<K> Request<K> {
@@ -532,7 +553,7 @@ impl<K: Clone> Clone for Request<K> {
         Self {
             coordinator: self.coordinator.clone(),
             resource: self.resource.clone(),
-            options: self.options,
+            options: self.options.clone(),
             kind: self.kind.clone(),
         }
     }

@@ -10,7 +10,7 @@ pub(crate) use self::tie::TieBreak;
 use self::timeouts::vote_timeout;
 use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms};
 use crate::error::LockError;
-use crate::format::token::{Label, Token};
+use crate::format::token::Token;
 use crate::lease::target::Target;
 use crate::master::{Action, Command, Demands};
 use crate::round::claim::Claim;
@@ -86,10 +86,7 @@ pub(crate) fn send_to_all_but(
 ) -> Box<Claim> {
     let masters = &target.masters;
     let is_shared = matches!(take, Action::TakeShared(..));
-    let label = masters.settings.owner.as_deref().map(|owner| {
-        let now = masters.clock.wall_time();
-        Label::new(owner, &masters.process, now, target.is_leader)
-    });
+    let label = masters.label(target.owner.as_deref());
     let mut token = Token::fresh(masters.name, label, is_shared);
     if target.is_leader {
         token = token.into_leader();

@@ -32,7 +32,7 @@ use self::tried_permits::TriedPermits;
 use self::watches::Watches;
 use crate::core::{MasterSet, Ttl};
 use crate::format::origin::Process;
-use crate::format::token::ClientName;
+use crate::format::token::{ClientName, Label};
 use crate::master::{ConnectionOwner, Fault, Listener, Master, Need, Opener};
 #[cfg(feature = "metrics")]
 use crate::metrics::{self, Sample, Sampled};
@@ -255,7 +255,7 @@ impl Coordinator {
             active: ActiveRequests::default(),
             known_locks: RecentCache::default(),
             users: self.activity().users.clone(),
-            process: Process::current(),
+            process: Process::current(self.clock),
         }
     }
 
@@ -292,6 +292,21 @@ impl Masters {
     /// `clone`, and the child would then release its parent's locks (S17).
     pub(crate) fn is_forked(&self) -> bool {
         self.process.pid != process::id()
+    }
+
+    /// The label of this client's locks, unless a request has its own.
+    pub(crate) fn owner(&self) -> &str {
+        let chosen = self.settings.owner.as_deref();
+        chosen.unwrap_or(&self.process.program)
+    }
+
+    /// The start of a token that is drawn now, for a request with this label.
+    pub(crate) fn label<'a>(&'a self, owner: Option<&'a str>) -> Label<'a> {
+        Label {
+            process: &self.process,
+            now: self.clock.wall_time(),
+            owner: owner.unwrap_or_else(|| self.owner()),
+        }
     }
 
     /// Spawns a task on the connections' runtime. A shutdown waits for it.

@@ -35,6 +35,13 @@ pub enum InvalidRequest {
         /// The key, which is the prefix followed by the resource, as text.
         key: String,
     },
+    /// The request's [label](crate::Request::owner) is empty or too long.
+    #[error("the request's owner has {length} bytes; give it 1 to 64")]
+    #[non_exhaustive]
+    Owner {
+        /// The label's length in bytes.
+        length: usize,
+    },
     /// The TTL or the minimum hold can't be used, or the life of a fencing counter is too short.
     #[error(transparent)]
     Time(#[from] InvalidTime),

@@ -54,7 +54,7 @@ pub enum LockError {
         /// The resource, as text.
         resource: String,
         /// The [label](crate::Builder::owner) of the holder, or of one of several holders. A
-        /// request that does not wait reads the label only if this client has a label too, and
+        /// request that does not wait reads the label only if it or its client has set one too, and
         /// never for permits. If a wait ends and the masters show no holder in time, this is the
         /// last label that was seen. In a large semaphore, only a few holders are looked at.
         holder: Option<String>,

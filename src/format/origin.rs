@@ -1,17 +1,21 @@
-//! The *origin* of a token: which process drew it, and when. A client with an owner writes it before
-//! the owner's label, as in `[1799107202000,4711@web-1]worker:<digits>`. A marker's origin also
-//! gets the result of its run: `[1799107202000,4711@web-1,succeeded]worker:<digits>-kept`.
+//! The *origin* of a token: which process drew it, and when. It precedes the owner's label, as in
+//! `[1799107202000,4711@web-1]worker:<digits>`. A marker's origin also gets the result of its run:
+//! `[1799107202000,4711@web-1,succeeded]worker:<digits>-kept`.
 //!
 //! Clients that don't know origins take one for the start of the label, so they recognise the value.
 
 use std::fmt;
 use std::time::Duration;
 
+use crate::runtime::clock::Clock;
 use crate::runtime::host;
 
 /// The longest host name in an origin, in bytes. With the longest label, a value then still fits
 /// into [`MAX_VALUE_LEN`](super::value::MAX_VALUE_LEN).
 const MAX_HOST_LEN: usize = 64;
+
+/// The longest label of an owner, in bytes.
+pub(crate) const MAX_LABEL_LEN: usize = 64;
 
 /// Unix milliseconds have 13 digits until the year 2286.
 const TIME_DIGITS: usize = 13;
@@ -43,17 +47,28 @@ impl fmt::Display for RunResult {
     }
 }
 
-/// A process, as its origins name it.
+/// A process, as its tokens name it.
 pub(crate) struct Process {
     pub(crate) pid: u32,
-    pub(super) host: String,
+    /// The label of a client that has set none.
+    pub(crate) program: String,
+    /// What follows the time in each of its origins.
+    pub(super) end_of_origin: String,
 }
 
 impl Process {
-    pub(crate) fn current() -> Self {
+    /// A simulation's tokens have the same length in each run, so that a seed can be replayed.
+    pub(crate) fn current(clock: Clock) -> Self {
+        let pid = std::process::id();
+        let (stated_pid, host, program) = if clock.is_simulated() {
+            (1, "host".to_owned(), "program".to_owned())
+        } else {
+            (pid, host::name(), host::program())
+        };
         Self {
-            pid: std::process::id(),
-            host: storable_host(&host::name()),
+            pid,
+            program: storable_label(program),
+            end_of_origin: format!(",{stated_pid}@{}]", storable_host(&host)),
         }
     }
 }
@@ -94,14 +109,33 @@ impl<'a> StoredOrigin<'a> {
 
 impl fmt::Display for StoredOrigin<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let latest = 10_u128.pow(TIME_DIGITS as u32) - 1;
-        let millis = self.since.as_millis().min(latest) as u64;
-        write!(f, "[{millis:0TIME_DIGITS$},{}@{}", self.pid, self.host)?;
+        let millis = time_digits(self.since);
+        write!(f, "[{},{}@{}", millis.escape_ascii(), self.pid, self.host)?;
         if let Some(result) = self.result {
             write!(f, ",{result}")?;
         }
         f.write_str("]")
     }
+}
+
+/// The time of an origin. Each attempt writes one, and `write!` would cost several times as much.
+pub(super) fn time_digits(since: Duration) -> [u8; TIME_DIGITS] {
+    let latest = 10_u128.pow(TIME_DIGITS as u32) - 1;
+    let mut millis = since.as_millis().min(latest) as u64;
+    let mut digits = [b'0'; TIME_DIGITS];
+    for digit in digits.iter_mut().rev() {
+        *digit += (millis % 10) as u8;
+        millis /= 10;
+    }
+    digits
+}
+
+/// Shortens a program's name to fit into a label.
+pub(super) fn storable_label(mut name: String) -> String {
+    while name.len() > MAX_LABEL_LEN {
+        name.pop();
+    }
+    name
 }
 
 /// Shortens a host's name to fit into an origin, and replaces the characters that it can't have.

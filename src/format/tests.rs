@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::origin::{self, RunResult, StoredOrigin};
+use super::origin::{self, MAX_LABEL_LEN, Process, RunResult, StoredOrigin};
+use super::token::{ClientName, Label, Token};
 use super::value::{self, MAX_VALUE_LEN, Value, ValueState};
 use super::{key, marker, permits};
 use crate::core::is_helper_key;
+use crate::runtime::clock::Clock;
 
 const UUID: &str = "[0-9a-f]{12}[48][0-9a-f]{3}[89ab][0-9a-f]{15}";
 
@@ -54,6 +56,19 @@ proptest! {
             prop_assert_eq!(value.owner, Some(&*owner));
             prop_assert_eq!(&origin::values_of_marker(text), &values);
         }
+    }
+
+    #[test]
+    fn a_token_has_the_name_of_any_program_as_its_label(name in "\\PC{1,80}") {
+        let owner = &origin::storable_label(name.clone());
+        prop_assert!(!owner.is_empty() && owner.len() <= MAX_LABEL_LEN && name.starts_with(owner));
+        let process = &Process::current(Clock::System);
+        let now = Duration::from_millis(1_799_107_202_001);
+        let token = Token::fresh(ClientName::fresh(), Label { process, now, owner }, false);
+        let value = Value::parse(token.as_str()).unwrap();
+        prop_assert_eq!(value.owner, Some(&**owner));
+        let origin = value.origin.unwrap();
+        prop_assert_eq!((origin.since, origin.pid), (now, std::process::id()));
     }
 
     #[test]

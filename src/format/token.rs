@@ -1,56 +1,26 @@
 //! Lock tokens and client names.
 
 use std::fmt;
-use std::fmt::Write;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use uuid::Builder;
 
-use super::origin::{Process, StoredOrigin};
+use super::origin::{Process, time_digits};
 use super::value::{LEADER_DIGITS, MAX_VALUE_LEN};
 use crate::runtime::random;
 
-/// What precedes the digits in the token of a client that has an owner.
+/// What precedes the digits in a token: its origin, and its owner's label.
 #[derive(Clone, Copy)]
 pub(crate) struct Label<'a> {
-    origin: Option<StoredOrigin<'a>>,
-    owner: &'a str,
+    pub(crate) process: &'a Process,
+    /// The wall-clock time, since the Unix epoch.
+    pub(crate) now: Duration,
+    /// At most [`MAX_LABEL_LEN`](super::origin::MAX_LABEL_LEN) bytes.
+    pub(crate) owner: &'a str,
 }
 
-impl<'a> Label<'a> {
-    /// The label of a token that `process` draws at the wall-clock time `now`.
-    ///
-    /// Followers reach their leader at its label, and a client that does not know origins would take
-    /// one for a part of that address. So a leader's label has no origin, unless the owner itself
-    /// would be read as one.
-    pub(crate) fn new(
-        owner: &'a str,
-        process: &'a Process,
-        now: Duration,
-        is_leader: bool,
-    ) -> Self {
-        let has_origin = !is_leader || StoredOrigin::split(owner).is_some();
-        let origin = has_origin.then_some(StoredOrigin {
-            since: now,
-            pid: process.pid,
-            host: &process.host,
-            result: None,
-        });
-        Self { origin, owner }
-    }
-
-    fn before(self, digits: &str) -> String {
-        let mut text = String::with_capacity(MAX_VALUE_LEN);
-        if let Some(origin) = self.origin {
-            write!(text, "{origin}").expect("a string takes any text");
-        }
-        text.extend([self.owner, ":", digits]);
-        text
-    }
-}
-
-/// Identifies the holder of a lock: `[label:]<client name><32 hexadecimal digits>`. The digits have
+/// Identifies the holder of a lock: `<label>:<client name><32 hexadecimal digits>`. The digits have
 /// 122 random bits from the operating system, or 98 in an election, fresh for every attempt (S4).
 /// Waiters use the client name to notify the holder (`queue/join.lua`).
 ///
@@ -63,24 +33,25 @@ pub(crate) struct Token {
 }
 
 impl Token {
-    pub(crate) fn fresh(
-        client_name: ClientName,
-        label: Option<Label<'_>>,
-        is_shared: bool,
-    ) -> Self {
+    pub(crate) fn fresh(client_name: ClientName, label: Label<'_>, is_shared: bool) -> Self {
         #[cfg(redquorum_break)]
         if crate::core::broken::is_broken("fresh-tokens") {
             return Self::stale(is_shared);
         }
-        let mut text = [0; ClientName::DIGITS + 32];
-        let (name, identity) = text.split_at_mut(ClientName::DIGITS);
-        name.copy_from_slice(&client_name.0);
-        identity.copy_from_slice(&random_digits());
-        let text = as_text(&text);
-        let text = match label {
-            None => text.into(),
-            Some(label) => label.before(text).into(),
+        let mut text = [0; MAX_VALUE_LEN];
+        let mut length = 0;
+        let mut push = |part: &[u8]| {
+            text[length..][..part.len()].copy_from_slice(part);
+            length += part.len();
         };
+        push(b"[");
+        push(&time_digits(label.now));
+        push(label.process.end_of_origin.as_bytes());
+        push(label.owner.as_bytes());
+        push(b":");
+        push(&client_name.0);
+        push(&random_digits());
+        let text = as_text(&text[..length]).into();
         Self { text, is_shared }
     }
 
@@ -151,8 +122,6 @@ impl fmt::Debug for Token {
 pub(crate) struct ClientName([u8; Self::DIGITS]);
 
 impl ClientName {
-    /// With the 32 random digits, a token has 44 bytes: the longest string that a server stores in
-    /// one allocation (`embstr`).
     const DIGITS: usize = 12;
 
     /// A name that is in no queue.
@@ -197,8 +166,8 @@ fn random_digits() -> [u8; 32] {
     digits
 }
 
-fn as_text(digits: &[u8]) -> &str {
-    std::str::from_utf8(digits).expect("hexadecimal digits are UTF-8")
+fn as_text(bytes: &[u8]) -> &str {
+    std::str::from_utf8(bytes).expect("digits and labels are UTF-8")
 }
 
 #[cfg(test)]
@@ -207,6 +176,7 @@ mod tests {
 
     use super::*;
     use crate::format::value::Value;
+    use crate::runtime::clock::Clock;
 
     #[test]
     fn s04_fresh_tokens_differ_in_122_bits() {
@@ -220,11 +190,15 @@ mod tests {
 
     fn varying_bits(finish: fn(Token) -> Token) -> u32 {
         let client_name = ClientName::fresh();
-        let name = client_name.to_string();
+        let label = Label {
+            process: &Process::current(Clock::System),
+            now: Duration::ZERO,
+            owner: "worker",
+        };
         let tokens: Vec<u128> = (0..4_096)
-            .map(|_| finish(Token::fresh(client_name, None, false)))
+            .map(|_| finish(Token::fresh(client_name, label, false)))
             .inspect(|token| assert!(!Value::is_foreign(token.as_str())))
-            .map(|token| token.as_str().strip_prefix(&*name).unwrap().to_owned())
+            .map(|token| token.as_str()[token.as_str().len() - 32..].to_owned())
             .map(|identity| u128::from_str_radix(&identity, 16).unwrap())
             .collect();
         assert_eq!(tokens.iter().collect::<HashSet<_>>().len(), tokens.len());

@@ -3,8 +3,8 @@
 //!
 //! By default, the marker is first acquired on a quorum like a lock, and is then *pending*. Just
 //! before the run, the marker is *committed*. With `until_success`, a committed marker is written
-//! after the run instead. A client with an owner also writes the run's result into the marker, for
-//! operators. No decision depends on the result. In this file, `job` is the lease of the job's lock.
+//! after the run instead. The marker also gets the run's result, for operators. No decision depends
+//! on the result. In this file, `job` is the lease of the job's lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,6 +21,7 @@ use crate::error::report::RoundReport;
 use crate::format::origin::{RunResult, with_result};
 use crate::format::swap::{Swap, TicketId};
 use crate::format::token::Token;
+use crate::format::value::Value;
 use crate::lease::target::Target;
 use crate::lease::telemetry::warn;
 use crate::lease::{LeaseState, restore_min_validity};
@@ -167,6 +168,7 @@ impl PendingMarker {
             terms: marker.terms,
             has_margin: false,
             is_leader: false,
+            owner: Value::parse(job.token().as_str()).and_then(|value| value.owner.map(Arc::from)),
             demands: Demands::default(),
             streak: None,
         };
@@ -280,9 +282,8 @@ impl CommittedMarker {
     /// failed. Only an existing copy is replaced, so a marker that an operator has removed stays
     /// removed. A master that misses the command keeps the marker without the result.
     pub(crate) fn record_result(&self, job: &LeaseState) {
-        // The result is a part of the value's origin, which only a client with an owner writes. And
-        // a forked child must not change its parent's marker (S17).
-        if job.masters().settings.owner.is_none() || job.masters().is_forked() {
+        // A forked child must not change its parent's marker (S17).
+        if job.masters().is_forked() {
             return;
         }
         let masters = job.claim().live_masters();

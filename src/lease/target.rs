@@ -30,6 +30,8 @@ pub(crate) struct Target<'a> {
     pub(crate) has_margin: bool,
     /// Whether the lock is that of a leader election. The token then marks its holder as a leader.
     pub(crate) is_leader: bool,
+    /// The request's own label, which replaces the client's.
+    pub(crate) owner: Option<Arc<str>>,
     pub(crate) demands: Demands,
     /// Set if the request may pass its lease on to another task, or take one over (S30).
     pub(crate) streak: Option<StreakTerms>,
@@ -46,9 +48,15 @@ impl Target<'_> {
             terms: self.terms,
             has_margin: self.has_margin,
             is_leader: self.is_leader,
+            owner: self.owner.clone(),
             demands: self.demands,
             streak: None,
         }
+    }
+
+    /// Whether the request or its client has set a label.
+    pub(crate) fn has_chosen_label(&self) -> bool {
+        self.owner.is_some() || self.masters.settings.owner.is_some()
     }
 
     /// Creates the `LeaseState` of an exclusive lock that was just acquired. `claim` has the lock's

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::error::as_text;
+use crate::runtime::log::log;
 use crate::settings::timing::LEADER_POLL;
 use crate::{
     Fenced, FencedGuard, Guard, HoldError, Holder, Inspection, LeaseHandle, LockError, Redlock,
@@ -16,7 +18,7 @@ use crate::{
 impl Redlock {
     /// Returns the election with this name, without sending anything yet. The leader is the holder
     /// of the [lock](Self::lock) of the same name. Observers identify the leader by its [owner
-    /// label](crate::Builder::owner).
+    /// label](crate::Builder::owner), and a new leader logs its term at the level `INFO`.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -228,7 +230,9 @@ impl Election {
     ///
     /// Dropping the future withdraws the candidate.
     pub async fn campaign(&self) -> Result<Leadership, LockError> {
-        self.request.clone().await.map(Leadership)
+        let leadership = Leadership(self.request.clone().await?);
+        self.log_term(Some(leadership.term()));
+        Ok(leadership)
     }
 
     /// Campaigns, runs `work` as the leader for one term, and then resigns. If the leadership is
@@ -268,7 +272,20 @@ impl Election {
         F: FnOnce(LeaseHandle) -> S,
         S: Future,
     {
-        self.request.clone().hold(work).await
+        let leading = self.request.clone().hold(|lease: LeaseHandle| {
+            self.log_term(lease.fencing_token());
+            work(lease)
+        });
+        leading.await
+    }
+
+    fn log_term(&self, term: Option<u64>) {
+        log!(
+            INFO,
+            resource = as_text(&self.request.resource),
+            term = term.unwrap_or_default(),
+            "this process is the new leader"
+        );
     }
 
     /// Returns the current leader, or `None` if no quorum of masters agrees on a leader. A master

@@ -320,7 +320,7 @@ mod tests {
         let ttl = Ttl::new(Duration::from_secs(10)).unwrap();
         let key = b"a".as_slice().into();
         let live_masters = redlock.coordinator.masters(&Handle::current());
-        let token = Token::fresh(live_masters.name, None, false);
+        let token = Token::fresh(live_masters.name, live_masters.label(None), false);
         let command = Command::new(Action::Take(ttl), key, token);
         let replies = Replies::send(&live_masters, &command);
         let claim = Claim::new(&redlock.coordinator, &command, replies, false);

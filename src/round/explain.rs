@@ -250,13 +250,16 @@ fn seconds_to_expiry(reading: &Reading<'_>) -> Option<NonZeroU16> {
 
 /// The label of a holder. Among several, another process is more worth naming than this one.
 fn label(reading: &Reading<'_>, masters: &Masters) -> Option<Arc<str>> {
-    let own = masters.settings.owner.as_deref();
+    let own_name = masters.name.to_string();
     let views: Vec<_> = reading.views().collect();
     let holders = views.iter().flat_map(View::holders);
     holders
-        .filter_map(|copies| Value::parse(copies.token)?.owner)
-        .min_by_key(|label| Some(*label) == own)
-        .map(Arc::from)
+        .filter_map(|copies| {
+            let value = Value::parse(copies.token)?;
+            Some((value.client_name == Some(&own_name), value.owner?))
+        })
+        .min_by_key(|(is_own, label)| (*is_own, *label == masters.owner()))
+        .map(|(_, label)| label.into())
 }
 
 /// On how many masters the key has something that this library did not write.

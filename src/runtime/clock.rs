@@ -54,7 +54,6 @@ impl Clock {
 
     /// Whether this clock belongs to a simulation. A simulation must be repeatable, so the metrics
     /// thread must not touch its locks.
-    #[cfg(feature = "metrics")]
     pub(crate) fn is_simulated(self) -> bool {
         match self {
             Clock::System => false,

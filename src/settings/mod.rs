@@ -38,7 +38,7 @@ pub(crate) struct Settings {
     pub(crate) max_hold: Duration,
     pub(crate) master_timeout: Option<Duration>,
     pub(crate) key_prefix: Vec<u8>,
-    /// The label that precedes the random part of tokens.
+    /// The label in tokens. `None` is the default, which is the program's name.
     pub(crate) owner: Option<String>,
     pub(crate) counter_life: Duration,
     /// Sorted, for comparison with other clients.

@@ -262,8 +262,8 @@ pub(crate) async fn explain_refusal(
     // Decide whether the error should name the holder by its `owner` label. Finding the label takes
     // a read of the lock's key, or of several permits' keys. After a wait, that read adds little time,
     // so it is always made. A request that does not wait makes the read only if it is not for a
-    // permit, and only if this client has an `owner` label itself.
-    let has_labels = contender.target().masters.settings.owner.is_some();
+    // permit, and only if the request or its client has set a label itself.
+    let has_labels = contender.target().has_chosen_label();
     let has_one_key = !matches!(contender.access(), Access::OneOf(_));
     let wants_label = !progress.limits.is_immediate() || has_labels && has_one_key;
     add_key_details_to_error(contender, wants_label, progress, error).await

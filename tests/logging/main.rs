@@ -5,6 +5,7 @@
 extern crate redquorum_test_support as support;
 
 mod collector;
+mod election;
 mod health;
 #[path = "../memory/helpers.rs"]
 mod helpers;

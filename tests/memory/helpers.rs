@@ -132,3 +132,9 @@ pub(crate) fn choices(masters: &[MemoryMaster]) -> impl Iterator<Item = Vec<&Mem
 pub(crate) type Lose = fn(&MemoryMaster, usize);
 
 pub(crate) const LOSSES: [Lose; 2] = [MemoryMaster::lose_requests, MemoryMaster::lose_replies];
+
+/// The label of a client that has set none.
+pub(crate) fn program() -> String {
+    let path = std::env::current_exe().unwrap();
+    path.file_name().unwrap().to_str().unwrap().to_owned()
+}

@@ -1,7 +1,7 @@
 //! The labels of owners, and the errors that name the holder.
 
 use futures::future::join_all;
-use redquorum::{ConfigError, LockError, MemoryMaster, Wait};
+use redquorum::{ConfigError, InvalidRequest, LockError, MemoryMaster, Wait};
 
 use crate::helpers::*;
 use crate::support::kind::Kind;
@@ -140,7 +140,7 @@ async fn copies_that_have_missed_an_extension_do_not_shorten_the_stated_expiry()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_holder_with_a_label_states_its_process_and_when_it_got_the_lock() {
+async fn a_holder_states_its_process_and_when_it_got_the_lock() {
     let masters = masters::<3>();
     let redlock = owned_by(&masters, "worker");
     let _earlier = hold(&masters, ms(5_000)).await;
@@ -149,7 +149,6 @@ async fn a_holder_with_a_label_states_its_process_and_when_it_got_the_lock() {
             .origin
             .clone()
     };
-    assert_eq!(origin_of(KEY).await, None, "it has no label");
     let _free = redlock.lock("free").await.unwrap();
     let _waited_for = redlock.lock(KEY).await.unwrap();
     tokio::time::sleep(ms(60_000)).await;
@@ -165,11 +164,50 @@ async fn a_holder_with_a_label_states_its_process_and_when_it_got_the_lock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leaders_token_has_only_its_label_and_a_token_without_a_label_only_its_digits() {
-    let masters = masters::<1>();
-    let election = owned_by(&masters, "node-1:8080").election("leader");
-    let _leader = election.campaign().await.unwrap();
-    let value = masters[0].get("leader").unwrap();
-    assert_eq!(value.rsplit_once(':').unwrap().0, "node-1:8080");
-    assert_eq!(hold(&masters, ms(1_000)).await.token().len(), 44);
+async fn every_kind_states_its_process_and_is_labelled_by_its_request_or_else_its_program() {
+    for kind in Kind::all_but(&[Kind::Blocking]) {
+        for label in [None, Some("request-7")] {
+            // An election has no request to label.
+            if label.is_some() && kind == Kind::Election {
+                continue;
+            }
+            let masters = masters::<3>();
+            let redlock = redlock(&masters);
+            let mut call = kind.call(&redlock, KEY);
+            call.owner = label;
+            let _held = call.acquire(Wait::No).await.unwrap();
+            let locks = redlock.list("").await.unwrap();
+            assert!(!locks.is_empty(), "{kind:?}");
+            for holder in locks.into_iter().flat_map(|lock| lock.holders) {
+                let expected = label.map_or_else(program, str::to_owned);
+                assert_eq!(holder.owner, Some(expected), "{kind:?}");
+                assert_eq!(holder.origin.unwrap().pid, std::process::id(), "{kind:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_requests_label_replaces_the_clients_for_that_request_only() {
+    let masters = masters::<3>();
+    let worker = owned_by(&masters, "worker");
+    let _labelled = worker.lock("a").owner("request-7").await.unwrap();
+    let _other = worker.lock("b").await.unwrap();
+    for (name, label) in [("a", "request-7"), ("b", "worker")] {
+        let request = redlock(&masters).lock(name).owner("request-8");
+        let refused = request.try_once().await.unwrap_err();
+        assert_contains!(refused, &format!("is held by {label}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_with_an_empty_or_long_label_sends_nothing() {
+    let masters = masters::<3>();
+    let request = |length| redlock(&masters).lock(KEY).owner("x".repeat(length));
+    for length in [0, 65, 1 << 20] {
+        let refused = request(length).await.unwrap_err();
+        assert_matches!(refused, LockError::Invalid(InvalidRequest::Owner { .. }));
+    }
+    assert_eq!(masters[0].executed(), 0);
+    let _longest = request(64).await.unwrap();
 }

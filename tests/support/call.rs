@@ -33,6 +33,7 @@ pub struct Call {
     /// The request ignores the wait that it is given.
     pub has_default_wait: bool,
     pub heartbeat: Option<Duration>,
+    pub owner: Option<&'static str>,
     /// The period of a job, or for how long its run is remembered.
     pub span: Option<Duration>,
     pub skew: Option<Duration>,
@@ -55,6 +56,7 @@ impl Call {
             fail_if_busy: false,
             has_default_wait: false,
             heartbeat: None,
+            owner: None,
             span: None,
             skew: None,
             ticket: None,
@@ -150,6 +152,9 @@ impl Call {
         }
         if let Some(timeout) = self.heartbeat {
             request = request.heartbeat(timeout);
+        }
+        if let Some(label) = self.owner {
+            request = request.owner(label);
         }
         if let Some(ttl) = self.ttl {
             request = request.ttl(ttl);

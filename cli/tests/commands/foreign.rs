@@ -125,10 +125,11 @@ async fn a_lock_that_is_taken_while_the_command_looks_is_not_foreign() {
         .client()
         .await
         .lock("other")
+        .owner("web-1")
         .ttl(LONG_TTL)
         .await
         .unwrap();
-    for (command, answer) in [("unlock -y", "meanwhile"), ("who", other.token())] {
+    for (command, answer) in [("unlock -y", "meanwhile"), ("who", "web-1 has")] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let host = Host::new(&[format!("redis://{}", listener.local_addr().unwrap())]);
         let line = format!("redquorum {command} job");

@@ -48,7 +48,7 @@ pub struct HolderInfo {
     /// The holder's [label](crate::Builder::owner), if any. Escape the label before printing.
     pub owner: Option<String>,
     /// Which process holds the lock, and since when. `None` if the lock's value does not state
-    /// that, as for a holder without a label, or the leader of an election.
+    /// that, as for a detached lock or some locks of older clients.
     pub origin: Option<Origin>,
     /// How the run has ended, if this is the [marker](crate::Redlock::markers) of a run. `None` if
     /// the run is still going on, if it ended without a result, as in a crash or a panic, or if the

@@ -12,14 +12,12 @@ use crate::api::source::{
 };
 use crate::core::{Drift, Quorum, Ttl};
 use crate::error::as_text;
+use crate::format::origin::MAX_LABEL_LEN;
 use crate::master::{ConnectionTimeouts, Eligibility, Network};
 use crate::settings::risk::Risk;
 use crate::settings::shared::ConnectionName;
 use crate::settings::timing::{DEFAULT_TTL, FOR_EVER, SHORTEST_ALLOWED_TIMEOUT};
 use crate::settings::{LongestOverlap, Settings, stray};
-
-/// The maximum length of an owner label in bytes. The label is sent with each command.
-const LONGEST_OWNER: usize = 64;
 
 impl Builder {
     /// Like [`connect`](Self::connect), for a service that must start while Redis is down. `build`
@@ -162,10 +160,10 @@ pub(super) fn check_prefix(settings: &Settings) -> Result<(), ConfigError> {
     }
 }
 
-/// Refuses an owner label that is empty, or longer than `LONGEST_OWNER` bytes.
+/// Refuses an owner label that is empty, or longer than `MAX_LABEL_LEN` bytes.
 pub(in crate::api) fn check_owner(label: Option<&str>) -> Result<(), ConfigError> {
     match label {
-        Some(label) if label.is_empty() || label.len() > LONGEST_OWNER => Err(ConfigError::Owner {
+        Some(label) if label.is_empty() || label.len() > MAX_LABEL_LEN => Err(ConfigError::Owner {
             label: as_text(label.as_bytes()),
         }),
         _ => Ok(()),

@@ -34,9 +34,9 @@ impl Builder {
     /// give only a warning.
     ///
     /// As in the command, a `max_ttl` under 10 s also sets the TTL, unless `REDQUORUM_TTL` or the
-    /// file sets one. Unlike in the command, the [`owner`](Self::owner) has no default. Options that
-    /// you set afterwards override the environment, except that further masters and accepted risks
-    /// are added.
+    /// file sets one. The default [`owner`](Self::owner) is the program's name, and not the host's as
+    /// in the command. Options that you set afterwards override the environment, except that further
+    /// masters and accepted risks are added.
     ///
     /// # Errors
     ///

@@ -56,14 +56,15 @@ impl Builder {
     /// secret. The label is part of the locks' values on the masters, and of the connections' names
     /// in `CLIENT LIST` and `SLOWLOG`.
     ///
-    /// With a label, each lock's value also states the host's name, the process's id and the time of
-    /// the acquisition, and a job's marker gets the result of its run; see
-    /// [`HolderInfo`](crate::HolderInfo). That result costs one more command for each master, unless
-    /// the job uses `until_success`.
+    /// The default is the name of the program's file, shortened to fit. A connection's name has only
+    /// a label that you set. [`Request::owner`](crate::Request::owner) labels a single request.
+    ///
+    /// Whatever the label, each lock's value also states the host's name, the process's id and the
+    /// time of the acquisition; see [`HolderInfo`](crate::HolderInfo).
     ///
     /// [`inspect`](crate::Redlock::inspect) shows the label. The label also appears in the error
-    /// that another client gets for a busy lock, if that client has waited for the lock or has a
-    /// label too. A request for a semaphore's permit gets the label only if it has waited.
+    /// that another client gets for a busy lock, if that client has waited for the lock or has set
+    /// a label too. A request for a semaphore's permit gets the label only if it has waited.
     pub fn owner(mut self, label: impl Into<String>) -> Self {
         self.settings.owner = Some(label.into());
         self

@@ -65,7 +65,7 @@ use crate::settings::timing::CONNECT_TIMEOUT;
 /// | [`master_timeout`](Self::master_timeout) | 50 ms; up to 1 s if the result depends on the master | at least 10 ms |
 /// | [`connect_timeout`](Self::connect_timeout) | 1 s | at least 10 ms |
 /// | [`counter_life`](Self::counter_life) | 1 day | at least twice the TTL |
-/// | [`owner`](Self::owner) | none | 1 to 64 bytes |
+/// | [`owner`](Self::owner) | the program's name | 1 to 64 bytes |
 /// | [`key_prefix`](Self::key_prefix) | none | with the resource at most 8 KiB; no [stray characters](crate::Risk::OddPrefix) |
 /// | [`accept_risk`](Self::accept_risk) | none | |
 #[derive(Clone)]

@@ -65,8 +65,8 @@ impl Request<Plain> {
     /// `remember_for` must be at least 100 ms and less than 2^62 ms, and should be longer than the
     /// run.
     ///
-    /// Each run takes about 500 bytes for that time on a server that evicts keys. Such a server
-    /// [has room](crate::guide::operations#eviction) for about 500 runs for each MB of its memory.
+    /// Each run takes about 550 bytes for that time on a server that evicts keys. Such a server
+    /// [has room](crate::guide::operations#eviction) for about 450 runs for each MB of its memory.
     /// Further runs are refused until earlier ones are forgotten.
     pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once {
         Once::new(self, Schedule::named(name.as_ref(), remember_for))
@@ -311,7 +311,7 @@ impl<K: Kind> Once<K> {
     /// # use redquorum::{Outcome, Redlock};
     /// # async fn apply_event(_id: u64) -> anyhow::Result<()> { Ok(()) }
     /// /// Handles a webhook. The sender delivers the event again after an error.
-    /// /// A cache of 1 GB can remember about 500 000 events, which is 70 000 a day.
+    /// /// A cache of 1 GB can remember about 450 000 events, which is 65 000 a day.
     /// async fn webhook(redlock: &Redlock, id: u64) -> anyhow::Result<()> {
     ///     let week = Duration::from_secs(7 * 24 * 3600);
     ///     let job = redlock.lock(format!("event:{id}")).once("apply", week).until_success();

@@ -26,7 +26,7 @@ async fn s25_a_marker_gets_its_result_keeps_its_expiry_and_still_prevents_a_run(
         (Err(Error::Declined), RunResult::Failed),
     ] {
         let masters = masters::<3>();
-        let redlock = owned_by(&masters, "worker");
+        let redlock = redlock(&masters);
         let section = async |_| {
             assert_eq!(results(&redlock).await, [None]);
             sleep(ms(20_000)).await;
@@ -43,18 +43,13 @@ async fn s25_a_marker_gets_its_result_keeps_its_expiry_and_still_prevents_a_run(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_marker_of_until_success_says_so_if_its_client_has_a_label() {
-    for (has_label, result) in [(true, Some(RunResult::Succeeded)), (false, None)] {
-        let masters = masters::<3>();
-        let redlock = match has_label {
-            true => owned_by(&masters, "worker"),
-            false => redlock(&masters),
-        };
-        let job = job(&redlock).until_success();
-        let ran = job.run(async |_| Ok::<_, Error>(())).await;
-        assert_eq!(ran.unwrap(), Outcome::Ran(()));
-        assert_eq!(results(&redlock).await, [result]);
-    }
+async fn a_marker_of_until_success_says_so() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let job = job(&redlock).until_success();
+    let ran = job.run(async |_| Ok::<_, Error>(())).await;
+    assert_eq!(ran.unwrap(), Outcome::Ran(()));
+    assert_eq!(results(&redlock).await, [Some(RunResult::Succeeded)]);
 }
 
 #[tokio::test(start_paused = true)]

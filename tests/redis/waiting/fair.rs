@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::helpers::without_polls;
+use super::helpers::{process_of, without_polls};
 use crate::runtimes::blocked::block_worker;
 use crate::support::fleet::Fleet;
 use crate::support::runtime::multi_thread;
@@ -137,7 +137,7 @@ async fn p3_each_name_joins_and_leaves_over_its_own_connection() {
     let redlock = client::connect(client::patient(fleet.builder())).await;
     let monitor = fleet[0].client().get_async_monitor().await.unwrap();
     let held = redlock.lock("a").fair().ttl(LONG_TTL).await.unwrap();
-    let name = format!("redquorum:{}", &held.token()[..12]);
+    let name = format!("redquorum:{}", process_of(held.token()));
     let (other, (asks, has_asked)) = (multi_thread(), oneshot::channel());
     let next = other.spawn(async move {
         let mut request = pin!(redlock.lock("a").fair().wait(Wait::Forever).into_future());
@@ -171,7 +171,7 @@ async fn p3_a_process_keeps_its_place_until_its_task_on_another_runtime_has_join
     let connecting = other.spawn(async move { clone.masters().await.voting() });
     assert_eq!(connecting.await.unwrap(), 1);
     let held = redlock.lock("a").fair().ttl(LONG_TTL).await.unwrap();
-    let name = format!("redquorum:{}", &held.token()[..12]);
+    let name = format!("redquorum:{}", process_of(held.token()));
     let (asks, has_asked) = oneshot::channel();
     let next = other.spawn(async move {
         let mut request = pin!(redlock.lock("a").fair().wait(Wait::Forever).into_future());

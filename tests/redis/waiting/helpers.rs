@@ -71,3 +71,8 @@ fn edit_advice(reply: &mut Vec<u8>) {
         }
     }
 }
+
+/// The name of the process that has drawn this token.
+pub fn process_of(token: &str) -> &str {
+    &token.rsplit_once(':').unwrap().1[..12]
+}

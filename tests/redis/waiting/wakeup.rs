@@ -114,7 +114,7 @@ async fn a_retried_release_ends_the_turn_of_a_holder_that_has_no_key() {
     let unblock = block_worker(&other).await;
     let waiter = spawn(call(Plain, &there));
     until_queued(&fleet, Plain, 1).await;
-    let holder = &held.guards()[0].token()[..12];
+    let holder = helpers::process_of(held.guards()[0].token());
     let put_first = format!("ZADD {{Plain}}:queue 2 redquorum:{holder}");
     fleet[0].run(&put_first).await;
     fleet[0].run("DEL Plain").await;

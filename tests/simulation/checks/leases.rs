@@ -476,5 +476,6 @@ impl LeaseHistory {
 }
 
 fn process(token: &str) -> &str {
-    &token[..12]
+    let digits = token.rsplit_once(':').map_or(token, |(_, digits)| digits);
+    &digits[..12]
 }

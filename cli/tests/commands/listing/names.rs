@@ -1,5 +1,7 @@
 //! Each name that is printed can be pasted back, and one that no lock can have is refused.
 
+use std::collections::BTreeSet;
+
 use redquorum::{HoldError, Outcome};
 
 use crate::shell::{Host, quoted};
@@ -22,7 +24,9 @@ async fn each_printed_name_finds_its_lock() {
     let listed = column(&host.run("redquorum list").await.out, 1, 0);
     assert_eq!(listed.len(), names.len());
     let top = host.run("redquorum top -n 1").await;
-    assert_eq!(column(&top.out, 4, 1), listed);
+    // `top` sorts by age, and `list` by name.
+    let watched = BTreeSet::from_iter(column(&top.out, 4, 1));
+    assert_eq!(watched, BTreeSet::from_iter(listed.clone()));
     for (name, printed) in names.into_iter().zip(listed) {
         let run = async |command| {
             host.run(&format!("redquorum {command} {}", quoted(&printed)))

@@ -62,3 +62,40 @@ async fn a_holder_that_states_no_process_has_null_fields() {
         assert!(who["holders"][0].get(field).unwrap().is_null(), "{who}");
     }
 }
+
+#[tokio::test]
+async fn a_service_without_settings_is_found_as_a_holder_and_as_a_leader() {
+    let (host, fleet) = Host::with_masters(3).await;
+    let replicas = [
+        fleet.client().await,
+        fleet.client().await,
+        fleet.client().await,
+    ];
+    let _hung = fleet.hold(replicas[0].lock("invoice")).await;
+    let _leadership = replicas[1].election("worker").campaign().await.unwrap();
+    let _candidate = tokio::spawn({
+        let election = replicas[2].election("worker");
+        async move { election.campaign().await }
+    });
+    let program = std::env::current_exe().unwrap();
+    let program = program.file_name().unwrap().to_str().unwrap();
+    let name = host.run("uname -n").await.out.trim().to_owned();
+    let process = format!("pid {} on {name} took it at", std::process::id());
+    for lock in ["invoice", "worker"] {
+        let who = host.run(&format!("redquorum who {lock}")).await;
+        who.gave(0, &format!("{program} has")).gave(0, &process);
+    }
+    let top = host.run("redquorum top worker -n 1 --json").await.json();
+    assert_eq!(top["locks"][0]["state"], "leader");
+    assert_eq!(top["locks"][0]["holders"][0]["pid"], std::process::id());
+}
+
+#[tokio::test]
+async fn an_older_client_without_a_label_is_shown_and_unlocked_by_its_id() {
+    let (host, fleet) = Host::with_masters(1).await;
+    fleet[0].run(&format!("SETEX a 600 {DIGITS}")).await;
+    let top = host.run("redquorum top -n 1 --json").await.json();
+    assert_eq!(top["locks"][0]["holders"][0]["name"], "#0123456789ab");
+    let unlock = "redquorum unlock a --holder '#0123456789ab' --yes";
+    host.run(unlock).await.gave(0, "removed 1");
+}

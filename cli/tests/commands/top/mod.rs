@@ -107,17 +107,13 @@ async fn an_ordinary_lock_that_blocks_candidates_is_stuck_unless_it_is_named() {
     let _guard = fleet.hold(redlock.lock("scheduler").ttl(LONG_TTL)).await;
     let candidate = fleet.client().await.election("scheduler");
     tokio::spawn(async move { candidate.campaign().await });
-    let stored = String::from_utf8(fleet[0].get("scheduler").await.unwrap()).unwrap();
     for (options, state) in [("", "stuck"), ("--leader other --leader sched", "leader")] {
         let is_old = |lock: &Value| lock["holders"][0]["age_seconds"].as_f64() > Some(0.3);
         let sample = Samples::start(&host, options)
             .until(|sample| is_old(&sample["locks"][0]) && sample["locks"][0]["waiters"] == 1)
             .await;
         assert_eq!(sample["locks"][0]["state"], state);
-        assert_eq!(
-            sample["locks"][0]["holders"][0]["name"],
-            format!("#{stored:.12}")
-        );
+        assert_eq!(sample["locks"][0]["holders"][0]["pid"], std::process::id());
     }
 }
 

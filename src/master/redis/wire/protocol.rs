@@ -20,7 +20,7 @@ pub(crate) fn encode(command: &Command, sends_source: bool) -> Cmd {
         (None, Action::Take(ttl) | Action::Restore(ttl)) => set_if_free(command, ttl),
         (Some(script), _) => {
             let script = script.call(sends_source || !command.is_called_by_hash());
-            let mut call = Cmd::with_capacity(9, 192 + script.1.len() + 2 * command.key.len());
+            let mut call = Cmd::with_capacity(9, script.1.len() + room_for_arguments(command));
             call.arg(script);
             match &command.server.ledger {
                 Some(ledger) => add_arguments_with_ledger(&mut call, command, ledger),
@@ -32,9 +32,14 @@ pub(crate) fn encode(command: &Command, sends_source: bool) -> Cmd {
     }
 }
 
+/// About how many bytes the keys and arguments of the command's script take.
+fn room_for_arguments(command: &Command) -> usize {
+    148 + 2 * command.key.len() + command.token.as_str().len()
+}
+
 /// `SET key token NX PX ttl`.
 pub(crate) fn set_if_free(command: &Command, ttl: Ttl) -> Cmd {
-    let mut set = Cmd::with_capacity(6, 96 + command.key.len());
+    let mut set = Cmd::with_capacity(6, 52 + command.key.len() + command.token.as_str().len());
     set.arg(("SET", &*command.key_on_server(), command.token.as_str()));
     set.arg(("NX", "PX", command.key_life(ttl)));
     set
@@ -125,7 +130,7 @@ fn name(command: &Cmd) -> String {
 
 /// Like [`add_arguments`], with the ledger as the last key, and its arguments last.
 fn add_arguments_with_ledger(script: &mut Cmd, command: &Command, ledger: &LedgerParams) {
-    let mut own = Cmd::with_capacity(8, 192 + 2 * command.key.len());
+    let mut own = Cmd::with_capacity(8, room_for_arguments(command));
     add_arguments(&mut own, command);
     let count = key_count(&own);
     let mut words = own.args_iter().skip(1).filter_map(|word| match word {

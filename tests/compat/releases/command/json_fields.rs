@@ -4,7 +4,6 @@ use serde_json::Value;
 
 use super::shell;
 use crate::shell::quoted;
-use crate::support::client::connect;
 use crate::support::fleet::Fleet;
 
 async fn json(fleet: &Fleet, line: &str) -> Value {
@@ -243,8 +242,8 @@ async fn released_json_fields_of_origins_keep_their_types() {
             humantime::parse_rfc3339(holder["since"].as_str().unwrap()).unwrap();
         }
     }
-    let redlock = connect(fleet.builder().key_prefix("p:")).await;
-    let _unlabelled = redlock.lock("b").await.unwrap();
+    let unlabelled = "0123456789ab0f8fad5bd9cb869fa16570867728950e";
+    fleet.run(&format!("SETEX p:b 600 {unlabelled}")).await;
     let held = json(&fleet, "rq who b --json").await;
     assert_null(&held["holders"][0], &["host", "pid", "since"]);
 }

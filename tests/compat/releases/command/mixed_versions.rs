@@ -71,7 +71,8 @@ async fn interop_the_released_command_recognises_a_leader_and_the_name_of_a_conn
     let released = released_command();
     host.run(&format!("{released} who lead"))
         .await
-        .gave(0, "web-1");
+        .gave(0, "web-1 has")
+        .gave(0, &format!("pid {}", std::process::id()));
     host.run(&format!("{released} list")).await.gave(0, "web-1");
     host.run(&format!("{released} run lead --wait 0s -- true"))
         .await
