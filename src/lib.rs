@@ -139,7 +139,9 @@ pub use crate::runtime::simulation;
 pub use crate::settings::stray;
 pub use crate::{
     api::{
-        admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind, Origin},
+        admin::{
+            AdminError, HolderInfo, HolderState, LastRuns, LockInfo, LockKind, Origin, RunInfo,
+        },
         blocking,
         builder::{Builder, ConfigError},
         connect::ConnectError,

@@ -20,7 +20,7 @@ use crate::resources::Shortage;
 pub const HELP: &str = "\
 Exit status:
   `run` exits with the program's status, or 128 + N if signal N ended it.
-  1    the output can't be written, or `unlock` was not confirmed
+  1    the output can't be written, `unlock` was not confirmed, or --succeeded-within is not met
   2    invalid command line
   65   invalid configuration or request, or the key holds data that is not a lock
   69   no quorum of masters is available
@@ -71,6 +71,9 @@ pub enum Exit {
     Unreadable(String),
     #[error("nothing was removed: not confirmed (--yes skips the question)")]
     Unconfirmed,
+    /// `who --succeeded-within` has found no such run.
+    #[error("{0}")]
+    NoSuccess(String),
     #[error("the lock was lost, and {}: {reason}", describe_survivors(survivors))]
     Lost { reason: String, survivors: Vec<Pid> },
     #[error("the job reached its --time-limit of {}, and was ended", humantime::format_duration(*.0))]
@@ -109,7 +112,7 @@ impl Exit {
 
     pub fn status(&self) -> u8 {
         match self {
-            Exit::Output(_) | Exit::Unconfirmed => 1,
+            Exit::Output(_) | Exit::Unconfirmed | Exit::NoSuccess(_) => 1,
             Exit::Config(ConfigError::Variable { name, .. }) if is_syntax_error(name) => 2,
             Exit::Config(_) | Exit::Usage(_) => 65,
             Exit::Lock(error) => match error.cause() {

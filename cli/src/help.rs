@@ -149,8 +149,12 @@ States of a run:
   failed     The run ended in any other way, and its process could still record that.
   started    The run is still going on, its process has died, or its client records no result.
 
+  A failed run of --until-success has no marker, and shows only as the last failure. A run whose
+  process was killed does not show there, and a full cache can evict the record.
+
 JSON fields:
-  `lock`, `lock_escaped`, `key`, `state`, `fault`, `holders`, `markers`, `missing_masters`
+  `lock`, `lock_escaped`, `key`, `state`, `fault`, `holders`, `markers`, `last_success`,
+  `last_failure`, `missing_masters`
   Each holder has `owner`, `token`, `remaining_seconds`, `permit`, `state`, `host`, `pid` and
   `since`.
 
@@ -163,6 +167,10 @@ JSON fields:
 
   `since` is when the holder acquired the lock, in UTC by its own clock. `host`, `pid` and `since`
   are null if the key lacks them, as for a detached lock or some locks of older clients.
+
+  `last_success` and `last_failure` are null unless the masters remember such a run. Each has
+  `owner`, `host`, `pid` and `since` as a holder does, `run`, `period_start` and `period_seconds`
+  as a marker does, and the `count` of how often that run has ended so.
 
   Each marker has the same fields as a lock of `list`. If the masters can't be scanned, `markers`
   is null, and `markers_fault` says why. The JSON is printed only when the scan ends. The holders

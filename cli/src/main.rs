@@ -100,8 +100,8 @@ enum Command {
     /// the TTL is left, so it tolerates that much less: 2.5 s by default.
     #[command(after_long_help = help::of_status())]
     Status(status::Status),
-    /// Show who holds a lock or its permits and since when, and how its --once and --once-per runs
-    /// have ended.
+    /// Show who holds a lock or its permits and since when, and when its --once or --once-per job
+    /// has last succeeded and failed.
     ///
     /// Like `unlock`, it scans the masters for markers, which can take many seconds in a large
     /// database.

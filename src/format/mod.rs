@@ -10,6 +10,7 @@
 //! A ticket whose UUID has version 4 does not state its TTL or its number of copies, so only the
 //! quarantine protects it after a restart.
 
+pub(crate) mod failure;
 pub(crate) mod key;
 pub(crate) mod ledger;
 pub mod marker;

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::origin::{self, MAX_LABEL_LEN, Process, RunResult, StoredOrigin};
 use super::token::{ClientName, Label, Token};
 use super::value::{self, MAX_VALUE_LEN, Value, ValueState};
-use super::{key, marker, permits};
+use super::{failure, key, marker, permits};
 use crate::core::is_helper_key;
 use crate::runtime::clock::Clock;
 
@@ -101,6 +101,24 @@ proptest! {
             prop_assert_eq!(stem, Some(marker::common_prefix(job)));
             prop_assert!(!is_helper_key(&marker) && key::semaphore_of(&marker).is_none());
         }
+    }
+
+    #[test]
+    fn a_record_of_failures_is_neither_a_marker_nor_a_lock(
+        job in NAME,
+        run in NAME,
+        owner in "(-failed-1|:|[ -~]){1,7}",
+        uuid in UUID,
+        count: u64,
+    ) {
+        let marker = marker::named(job.as_bytes(), run.as_bytes());
+        let name = failure::key(&marker);
+        prop_assert_eq!(failure::marker_of(&name), Some(&*marker));
+        prop_assert!(marker::job_of(&name).is_none() && key::semaphore_of(&name).is_none());
+        let text = failure::value(&format!("{owner}:0123456789ab{uuid}"), count);
+        prop_assert!(Value::parse(&text).is_none());
+        let (value, read_count) = failure::parse(&text).unwrap();
+        prop_assert_eq!((value.owner, read_count), (Some(&*owner), count));
     }
 
     #[test]

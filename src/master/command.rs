@@ -115,6 +115,9 @@ pub(crate) enum Action {
     Check,
     /// Read the marker of a job that runs only once. The reply is yes if the key is free.
     ReadMarker,
+    /// Add the token to the [record of a run's failures](crate::format::failure), and give that
+    /// this TTL. The record gets no copy in a ledger.
+    CountFailure(Ttl),
 }
 
 impl Action {

@@ -32,6 +32,7 @@ mod fixture;
 mod foreign;
 mod formats;
 mod health;
+mod job_failures;
 mod listing;
 mod loss;
 mod max_pause;

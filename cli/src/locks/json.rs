@@ -11,7 +11,7 @@ use crate::settings::Settings;
 
 pub fn lock_json(lock: &LockInfo) -> Value {
     let name = Name::new(&lock.resource);
-    let (period, period_start) = period(lock).unzip();
+    let (period, period_start) = period(&lock.resource).unzip();
     json!({
         "lock": name.lossy(),
         "lock_escaped": name.to_string(),

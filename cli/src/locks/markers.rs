@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use redquorum::overview::{Overview, is_marker};
-use redquorum::{HolderInfo, HolderState, LockInfo, Redlock, RunResult, marker};
+use redquorum::{
+    AdminError, HolderInfo, HolderState, LastRuns, LockInfo, Redlock, RunResult, marker,
+};
 use serde_json::Value;
 
 use super::json::lock_json;
@@ -14,26 +16,27 @@ use crate::name::Name;
 use crate::once::label::is_tagged;
 use crate::output::Output;
 
-/// Finds a job's markers and adds them to `json`. The search scans the whole database, which can
-/// take many seconds. A failure only prints a notice, because the permission `+scan` is optional.
+/// Finds a job's markers and last runs, and adds the markers to `json`. The search scans the whole
+/// database, which can take many seconds. A failure is printed as a notice, and need not end the
+/// command, because the permission `+scan` is optional.
 pub async fn find_markers(
     redlock: &Redlock,
     job: &Name,
     json: &mut Value,
     output: Output,
-) -> Vec<LockInfo> {
+) -> Result<(Vec<LockInfo>, LastRuns), AdminError> {
     let line = ProgressLine::new(output);
     let search = redlock.markers_with_progress(job.as_bytes(), |progress| line.show(progress));
     let found = search.await;
     drop(line);
     match found {
-        Ok(Overview { locks, missing, .. }) => {
+        Ok((Overview { locks, missing, .. }, last_runs)) => {
             if output.json {
                 json["markers"] = locks.iter().map(lock_json).collect();
                 json["missing_masters"] = missing_json(&missing);
             }
             report_missing(&missing, output);
-            locks
+            Ok((locks, last_runs))
         }
         Err(error) => {
             output.notice(format!(
@@ -43,7 +46,7 @@ pub async fn find_markers(
             json["markers"] = Value::Null;
             json["missing_masters"] = Value::Null;
             json["markers_fault"] = error.to_string().into();
-            Vec::new()
+            Err(error)
         }
     }
 }
@@ -74,7 +77,7 @@ pub fn run_state(holder: &HolderInfo) -> String {
 }
 
 /// The length of a periodic marker's period, and the date on which that begins.
-pub fn period(marker: &LockInfo) -> Option<(Duration, String)> {
-    let (length, start) = marker::period_of(&marker.resource)?;
+pub fn period(marker: &[u8]) -> Option<(Duration, String)> {
+    let (length, start) = marker::period_of(marker)?;
     Some((length, date(start)?))
 }

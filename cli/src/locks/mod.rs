@@ -2,6 +2,7 @@
 
 mod cluster;
 mod json;
+mod last_runs;
 mod list;
 mod markers;
 mod missing;

@@ -116,13 +116,17 @@ fn describe_holder(lock: &LockInfo, holder: &HolderInfo) -> String {
 /// How the run of a committed marker has ended, and for which period it was.
 pub fn describe_run(marker: &LockInfo, holder: &HolderInfo) -> String {
     let state = run_state(holder);
-    match period(marker) {
-        Some((length, start)) => {
-            let length = humantime::format_duration(length);
-            format!("{state} in the {length} from {start}")
-        }
+    match describe_period(&marker.resource) {
+        Some(period) => format!("{state} in {period}"),
         None => state,
     }
+}
+
+/// The period of a periodic marker, as in `the 1h from 2027-01-05T03:00:00Z`.
+pub fn describe_period(marker: &[u8]) -> Option<String> {
+    let (length, start) = period(marker)?;
+    let length = humantime::format_duration(length);
+    Some(format!("the {length} from {start}"))
 }
 
 /// A holder's process, as in `pid 4711 on web-1`.

@@ -64,7 +64,8 @@ impl Unlock {
         let mut json = name_json(name, settings);
         json["holders"] = holders(&locks).map(holder_json).collect();
         json["removed"] = removed.into();
-        let markers = find_markers(redlock, &self.name, &mut json, output).await;
+        let found = find_markers(redlock, &self.name, &mut json, output).await;
+        let markers = found.map(|(markers, _)| markers).unwrap_or_default();
         let (named, others): (Vec<_>, Vec<_>) = markers.into_iter().partition(is_named_run);
         let mut lines = Vec::from_iter(others.iter().map(|marker| {
             let command = settings.unlock_command(&marker.resource);

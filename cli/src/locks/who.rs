@@ -1,6 +1,7 @@
 //! `who` prints the holders of one lock, and the markers of the job with that name.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use clap::Args;
 use redquorum::{
@@ -9,6 +10,7 @@ use redquorum::{
 use serde_json::Value;
 
 use super::json::{holder_json, inspected_json, name_json};
+use super::last_runs::{self, check_success, run_json};
 use super::markers::{find_markers, ran_by};
 use super::text::{FOREIGN, describe, master_faults, name_and_key};
 use super::time::time;
@@ -18,7 +20,7 @@ use crate::name::Name;
 use crate::once::label::untagged;
 use crate::output::{Output, json_line, print, print_lines};
 use crate::quote::quote_name;
-use crate::settings::Settings;
+use crate::settings::{Settings, duration};
 
 /// Limits the text output, because a job can have thousands of markers. JSON lists all markers.
 const MARKERS_SHOWN: usize = 10;
@@ -27,6 +29,12 @@ const MARKERS_SHOWN: usize = 10;
 pub struct Who {
     /// Name of the lock, as `list` shows it.
     name: Name,
+    /// Exit with 1 unless a run of this job has succeeded, and began within this time, such as 26h.
+    ///
+    /// A time that is longer than the masters remember the job's runs is refused with 65. They
+    /// remember a run of --once-per for two periods, and one of --once for its --remember.
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
+    succeeded_within: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -49,8 +57,17 @@ impl Who {
         let mut json = name_json(name, settings);
         // The search for markers can take long. Run the search before reading the holders or after
         // printing them, so that the printed holders are current.
-        if output.json {
-            find_markers(redlock, name, &mut json, output).await;
+        let found = if output.json {
+            let found = find_markers(redlock, name, &mut json, output).await;
+            let runs = found.as_ref().ok().map(|(_, runs)| runs);
+            json["last_success"] = runs
+                .and_then(|runs| runs.success.as_ref())
+                .map(run_json)
+                .into();
+            json["last_failure"] = runs
+                .and_then(|runs| runs.failure.as_ref())
+                .map(run_json)
+                .into();
             let answer = self.read(redlock, settings, output).await;
             json["state"] = answer.state().into();
             json["holders"] = answer.holders.into();
@@ -58,10 +75,19 @@ impl Who {
                 json["fault"] = fault.into();
             }
             print(json_line(&json).as_bytes())?;
+            found
         } else {
             print_lines(self.read(redlock, settings, output).await.lines)?;
-            let markers = find_markers(redlock, name, &mut json, output).await;
-            print_lines(self.describe_markers(markers))?;
+            let mut found = find_markers(redlock, name, &mut json, output).await;
+            if let Ok((markers, runs)) = &mut found {
+                print_lines(self.describe_markers(markers))?;
+                print_lines(last_runs::describe(runs))?;
+            }
+            found
+        };
+        if let Some(within) = self.succeeded_within {
+            let (_, runs) = found?;
+            check_success(name, &runs, within)?;
         }
         Ok(0)
     }
@@ -117,7 +143,7 @@ impl Who {
     }
 
     /// Half-written markers come first, because they block their runs.
-    fn describe_markers(&self, mut markers: Vec<LockInfo>) -> Vec<String> {
+    fn describe_markers(&self, markers: &mut [LockInfo]) -> Vec<String> {
         markers.sort_by_cached_key(|marker| (ran_by(marker).is_some(), Reverse(time_left(marker))));
         let (shown, others) = markers.split_at(markers.len().min(MARKERS_SHOWN));
         let mut lines = describe(shown);
@@ -199,4 +225,11 @@ fn describe_inspected(name: &Name, key: &Name, holder: &Holder) -> String {
     }
     let owner = holder.owner.as_deref().map_or(&*holder.token, untagged);
     format!("{owner} has {name:?} for another {left} at least")
+}
+
+fn positive_duration(text: &str) -> Result<Duration, String> {
+    match duration(text)? {
+        Duration::ZERO => Err("it must be above zero, such as 26h".to_owned()),
+        time => Ok(time),
+    }
 }

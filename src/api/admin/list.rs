@@ -6,7 +6,7 @@ use super::grace::Grace;
 use super::overview::{Markers, Overview, Progress};
 use super::reader::LockLister;
 use super::scan::Search;
-use super::{AdminError, HolderInfo, LockInfo};
+use super::{AdminError, HolderInfo, LastRuns, LockInfo};
 use crate::api::execute::LONGEST_KEY;
 use crate::api::redlock::Redlock;
 use crate::error::InvalidRequest;
@@ -96,6 +96,7 @@ impl Redlock {
             name_prefix: &[],
             filter: &has_prefix,
             markers,
+            reads_failures: false,
         };
         let mut lister = LockLister::new(&masters, Grace::short()).with_progress(&on_progress);
         lister.list(search).await
@@ -117,18 +118,43 @@ impl Redlock {
     ///
     /// As for [`list`](Self::list), which also describes permissions, panics and cancel safety.
     pub async fn markers(&self, job: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
-        let overview = self.markers_with_progress(job.as_ref(), |_| {});
-        Ok(overview.await?.locks)
+        let (markers, _) = self.markers_with_progress(job.as_ref(), |_| {}).await?;
+        Ok(markers.locks)
     }
 
-    /// For the `redquorum` command: like `markers`, but reports its progress and the missing
-    /// masters. `on_progress` must not block.
+    /// Returns the last success and the last failure of this job, among the runs that the masters
+    /// [still remember](crate::guide::jobs#how-long-the-masters-remember).
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), redquorum::AdminError> {
+    /// if let Some(run) = redlock.last_runs("invoices").await?.failure {
+    ///     println!("{} failures, the last on {}", run.count, run.origin.host);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// A failed run of an [`until_success`](crate::Once::until_success) job has no marker, but a
+    /// record of about 250 bytes that lasts as long. It also counts a section that has panicked,
+    /// was dropped or has lost its lock. The record is only a report: a full cache can evict it,
+    /// and a process that is killed or can't reach the masters leaves none.
+    ///
+    /// # Errors
+    ///
+    /// As for [`list`](Self::list), which also describes permissions, panics and cancel safety.
+    pub async fn last_runs(&self, job: impl AsRef<[u8]>) -> Result<LastRuns, AdminError> {
+        let (_, last_runs) = self.markers_with_progress(job.as_ref(), |_| {}).await?;
+        Ok(last_runs)
+    }
+
+    /// For the `redquorum` command: `markers` and `last_runs` from one scan, with its progress and
+    /// the missing masters. `on_progress` must not block.
     #[doc(hidden)]
     pub async fn markers_with_progress(
         &self,
         job: &[u8],
         on_progress: impl Fn(Progress) + Sync,
-    ) -> Result<Overview, AdminError> {
+    ) -> Result<(Overview, LastRuns), AdminError> {
         self.check_name(job)?;
         let name_prefix = marker::common_prefix(job);
         // The prefix alone is not enough, because another job's markers may start with
@@ -141,9 +167,12 @@ impl Redlock {
             name_prefix: &name_prefix,
             filter: &is_marker_of_job,
             markers: Markers::Listed,
+            reads_failures: true,
         };
         let mut lister = LockLister::new(&masters, Grace::short()).with_progress(&on_progress);
-        lister.list(search).await
+        let markers = lister.list(search).await?;
+        let last_runs = LastRuns::new(&markers.locks, lister.failures);
+        Ok((markers, last_runs))
     }
 
     /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the

@@ -5,7 +5,9 @@ mod info;
 mod list;
 pub mod overview;
 mod reader;
+mod runs;
 mod scan;
 mod unlock;
 
 pub use self::info::{AdminError, HolderInfo, HolderState, LockInfo, LockKind, Origin};
+pub use self::runs::{LastRuns, RunInfo};

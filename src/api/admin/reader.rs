@@ -13,14 +13,14 @@ use tokio::time::Instant;
 use super::grace::Grace;
 use super::overview::{JobMarkers, MissingMaster, Overview, Progress};
 use super::scan::{FoundKeys, Scan, Search};
-use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind, Origin};
+use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind, Origin, RunInfo};
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Vote};
 use crate::error::report::{MasterReport, RoundReport};
 use crate::format::origin::with_result;
 use crate::format::token::ClientName;
 use crate::format::value::{Value, ValueState};
-use crate::format::{key, marker, permits};
+use crate::format::{failure, key, marker, permits};
 use crate::master::Fault;
 use crate::master::read::{Content, Query};
 use crate::round::read::{Copies, Reading, Verdict, View};
@@ -45,6 +45,8 @@ pub(super) struct LockLister<'a> {
     too_slow: MasterSet,
     grace: Grace,
     on_progress: OnProgress<'a>,
+    /// The records of failures among the keys that were read.
+    pub(super) failures: Vec<RunInfo>,
 }
 
 impl<'a> LockLister<'a> {
@@ -55,6 +57,7 @@ impl<'a> LockLister<'a> {
             too_slow: MasterSet::EMPTY,
             grace,
             on_progress: &|_| {},
+            failures: Vec::new(),
         }
     }
 
@@ -152,6 +155,9 @@ impl<'a> LockLister<'a> {
             let reading = self.fetch_keys(batch).await?;
             for (key, view) in batch.iter().zip(reading.views()) {
                 let name = self.without_key_prefix(key);
+                if let Some(marker) = failure::marker_of(name) {
+                    self.failures.extend(RunInfo::of_failures(marker, &view));
+                }
                 // `view` is what the masters have at this key. Each `copies` is one token, with its
                 // remaining TTL on each master that stores it.
                 for copies in &view.tokens {

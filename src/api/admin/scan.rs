@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::overview::{Markers, Progress};
 use super::reader::{OnProgress, admin_query};
 use crate::core::is_helper_key;
-use crate::format::marker;
 use crate::format::value::{Value, ValueState};
+use crate::format::{failure, marker};
 use crate::master::read::{Content, Cursor, KEYS_PER_SCAN};
 use crate::master::{Fault, Master};
 
@@ -20,6 +20,8 @@ pub(super) struct Search<'a> {
     pub(super) filter: &'a (dyn Fn(&[u8]) -> bool + Sync),
     /// Whether *markers*, the keys that record the runs of jobs, are listed or only counted.
     pub(super) markers: Markers,
+    /// Whether to read the records of failures too. `filter` selects them by their markers' names.
+    pub(super) reads_failures: bool,
 }
 
 /// The first pass of one listing. `run` is called once for each master, and the calls share this
@@ -98,10 +100,18 @@ impl Scan<'_> {
     /// keys, whose values must be read. Leaves out keys that the search's filter refuses, and the
     /// library's helper keys, such as queues and fencing counters.
     fn classify_by_name(&self, keys: Vec<Arc<[u8]>>, found: &mut FoundKeys) -> Vec<Arc<[u8]>> {
-        let is_wanted =
-            |key: &[u8]| !is_helper_key(key) && (self.search.filter)(self.without_key_prefix(key));
         let mut unclassified = Vec::new();
-        for key in keys.into_iter().filter(|key| is_wanted(key)) {
+        for key in keys {
+            let name = self.without_key_prefix(&key);
+            if self.search.reads_failures
+                && failure::marker_of(name).is_some_and(self.search.filter)
+            {
+                found.to_read.push(key);
+                continue;
+            }
+            if is_helper_key(&key) || !(self.search.filter)(name) {
+                continue;
+            }
             match self.search.markers {
                 Markers::Listed if self.is_marker(&key) => found.to_read.push(key),
                 Markers::CountedByName if self.is_marker(&key) => found.to_count.push(key),

@@ -12,7 +12,7 @@ use super::counter::{self, Fields};
 use super::queue::Queue;
 use crate::core::Ttl;
 use crate::format::token::ClientName;
-use crate::format::{key, value};
+use crate::format::{failure, key, value};
 use crate::master::read::{Content, Share};
 use crate::master::{Action, Answer, Command, Fault, Reply, UnconfirmedRelease};
 
@@ -248,6 +248,16 @@ impl MemoryServer {
             }
             Action::Take(ttl) | Action::Restore(ttl) => {
                 self.set(&command.key, command.token.as_str(), ttl, now);
+            }
+            Action::CountFailure(ttl) => {
+                let record = held.map(|held| held.text().and_then(failure::parse));
+                let count = match record {
+                    None => 1,
+                    Some(Some((_, earlier))) => earlier.saturating_add(1),
+                    Some(None) => return Ok(Answer::No),
+                };
+                let value = failure::value(command.token.as_str(), count);
+                self.set(&command.key, &value, ttl, now);
             }
             Action::Swap(ttl, swap) => {
                 let (old, new) = swap.values(&command.token);

@@ -10,15 +10,17 @@
 //! marker belong to one request, so they share one limit on waiting. The request queues for the
 //! lock only once, unless it has to give the lock up and retry.
 
+mod failure;
 mod schedule;
 mod start;
 
-use std::fmt;
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use std::{fmt, mem};
 
+use self::failure::FailureOnDrop;
 use self::schedule::Schedule;
 use self::start::{PreparedRun, StartedRun};
 use crate::api::finish::finish;
@@ -189,7 +191,7 @@ impl<K: Kind> Once<K> {
     /// after some or all of its work is done.
     ///
     /// Other requests [wait](Self::wait) for the result of a run. A failed run is retried only if
-    /// there is another request.
+    /// there is another request. [`last_runs`](crate::Redlock::last_runs) shows its failures.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -381,6 +383,10 @@ impl<K: Kind> Once<K> {
                 committed: committed.clone(),
             })
         };
+        let failure = self.until_success.then(|| FailureOnDrop {
+            marker: &marker,
+            job: guards[0].lease_state(),
+        });
         let ended = run_until_stopped(&guards, section, self.request.options.finish_on_loss).await;
         // A section that returned `Ok` has done the job's work, even if the lock was lost
         // meanwhile.
@@ -392,6 +398,11 @@ impl<K: Kind> Once<K> {
                     ..
                 })
         );
+        if has_succeeded {
+            mem::forget(failure);
+        } else {
+            drop(failure);
+        }
         if let Some(committed) = committed {
             if !has_succeeded {
                 committed.mark_as_failed();

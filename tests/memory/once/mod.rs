@@ -1,5 +1,6 @@
 //! Jobs that must not repeat: `once` and its markers.
 
+mod failures;
 mod periods;
 mod results;
 

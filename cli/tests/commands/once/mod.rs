@@ -3,6 +3,7 @@
 mod calendar;
 mod chaos;
 mod half_written_markers;
+mod last_runs;
 pub mod markers;
 mod persistence;
 mod quiet;

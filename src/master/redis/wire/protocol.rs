@@ -208,6 +208,7 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
         Action::Take(ttl)
         | Action::TakeShared(ttl, None)
         | Action::Restore(ttl)
+        | Action::CountFailure(ttl)
         | Action::Extend { ttl, .. } => script.arg((1, key, token, command.key_life(ttl))),
         Action::ReleaseAndWake(client) => {
             let queue = command.queue_and_calls(&command.key);

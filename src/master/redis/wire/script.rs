@@ -67,6 +67,7 @@ scripts! {
     READ: "format/base", "format/lock", "format/queue", "read" => READS;
     SWAP: "swap" => SWAPS_TOKEN;
     SET_MARKER: "format/base", "set_marker" => SETS_TOKEN;
+    COUNT_FAILURE: "format/base", "format/lock", "count_failure";
     SET: "ledger/base", "ledger/find", "ledger/size", "ledger/sweep", "ledger/forget", "ledger/record", "ledger/restore", "ledger/set";
     CHECK: "ledger/base", "ledger/find", "ledger/get", "ledger/check";
     READ_MARKER: "format/base", "format/lock", "ledger/base", "ledger/find", "ledger/size", "ledger/sweep", "ledger/forget", "ledger/record",
@@ -125,6 +126,7 @@ fn without_ledger(command: &Command) -> Option<&'static LuaScript> {
         (Action::KeepFor(_), true) => &KEEP_SHARED,
         (Action::KeepFor(_) | Action::Swap(..), _) => &SWAP,
         (Action::Join(_), _) => &JOIN,
+        (Action::CountFailure(_), _) => &COUNT_FAILURE,
         (Action::Take(_) | Action::Check | Action::ReadMarker, _) | (Action::Restore(_), false) => {
             return None;
         }

@@ -87,3 +87,30 @@ async fn interop_the_released_command_recognises_a_leader_and_the_name_of_a_conn
         .await
         .gave(0, "version 0.0.0-");
 }
+
+#[tokio::test]
+#[ignore = "needs the released command: make interop"]
+async fn interop_the_released_command_ignores_the_record_of_a_failure() {
+    let released = released_command();
+    let (host, fleet) = Host::with_masters(3).await;
+    let old = async |command: &str| host.run(&format!("{released} {command}")).await;
+    for (job, schedule) in [("a", "--once x"), ("b", "--once-per 350d")] {
+        fleet.run("FLUSHALL").await;
+        let run = format!("run {job} {schedule} --until-success --");
+        host.run(&format!("redquorum {run} false"))
+            .await
+            .gave(1, "");
+        let who = old(&format!("who {job} --json")).await.json();
+        assert_eq!(who["state"], "free");
+        assert_eq!(who["markers"], serde_json::json!([]));
+        old("list --markers").await.gave(0, "found no locks");
+        old(&format!("unlock {job} -y")).await.gave(0, "nobody has");
+        old(&format!("{run} echo ran")).await.gave(0, "ran");
+        let who = host
+            .run(&format!("redquorum who {job} --json"))
+            .await
+            .json();
+        assert_eq!(who["last_success"]["count"], 1);
+        assert_eq!(who["last_failure"]["count"], 1);
+    }
+}

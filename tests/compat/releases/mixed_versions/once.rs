@@ -82,3 +82,19 @@ async fn s25_a_marker_of_one_version_lives_on_in_the_copies_of_the_other() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_release_takes_the_record_of_a_failure_for_neither_a_marker_nor_a_lock() {
+    let (fleet, [mut failing, mut released]) = start_both([CURRENT, RELEASED]).await;
+    assert!(failing.answers::<bool>("once x until-success fail").await);
+    let operator = current(&fleet).await;
+    let runs = async || operator.last_runs(RESOURCE).await.unwrap();
+    eventually("it is recorded", async || runs().await.failure.is_some()).await;
+    for order in ["owners", "markers"] {
+        let listed: Vec<serde_json::Value> = released.answers(order).await;
+        assert!(listed.is_empty(), "{order}: {listed:?}");
+    }
+    assert!(released.answers::<bool>("once x until-success ok").await);
+    let success = runs().await.success.unwrap();
+    assert_eq!(success.owner, "[::1]:client-released");
+}
