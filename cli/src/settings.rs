@@ -29,6 +29,22 @@ pub struct Settings {
     /// [env: REDQUORUM_MASTERS]
     #[arg(long, short, global = true, value_name = "URLS")]
     masters: Vec<OsString>,
+    /// Comma-separated URLs of some nodes of a Redis Cluster, in place of --masters.
+    /// [env: REDQUORUM_CLUSTER]
+    #[arg(long, global = true, value_name = "URLS")]
+    cluster: Vec<OsString>,
+    /// How many masters the cluster counts as, usually 3. All clients need the same number.
+    /// [env: REDQUORUM_CLUSTER_MASTERS]
+    #[arg(long, global = true, value_name = "N")]
+    cluster_masters: Option<OsString>,
+    /// Comma-separated URLs of the sentinels of one group, in place of --masters.
+    /// [env: REDQUORUM_SENTINELS]
+    #[arg(long, global = true, value_name = "URLS")]
+    sentinels: Vec<OsString>,
+    /// URL of that group's primary, with the group's name as its host, as in redis://mymaster.
+    /// [env: REDQUORUM_SENTINEL_MASTER]
+    #[arg(long, global = true, value_name = "URL")]
+    sentinel_master: Option<OsString>,
     /// TOML file with the masters and other settings. [env: REDQUORUM_CONFIG]
     #[arg(long, short, global = true, value_name = "FILE")]
     config: Option<OsString>,
@@ -98,19 +114,35 @@ impl Settings {
         if self.no_quarantine {
             config.restart_quarantine = Some(false);
         }
-        let has_groups = !config.sentinel.is_empty() || config.cluster.is_some();
-        if has_groups && !self.urls().trim().is_empty() {
+        self.check_kinds_of_master(&config, output)?;
+        Ok(config)
+    }
+
+    /// Fails without masters, and says so if a flag or variable adds to the file's masters.
+    fn check_kinds_of_master(&self, config: &Config, output: Output) -> Result<(), Exit> {
+        let kinds = [
+            (Variable::Masters, !config.masters.is_empty()),
+            (Variable::Cluster, config.cluster.is_some()),
+            (Variable::Sentinels, !config.sentinel.is_empty()),
+        ];
+        let used = kinds.into_iter().filter(|(_, is_used)| *is_used);
+        let used = Vec::from_iter(used.map(|(kind, _)| kind));
+        if used.is_empty() {
+            let none = "no masters are named: use --masters, --cluster, --sentinels, their variables or --config";
+            return Err(Exit::Usage(none.to_owned()));
+        }
+        let overrides = self.overrides();
+        if used.len() > 1
+            && let Some(kind) = used.into_iter().find(|kind| overrides.is_set(*kind))
+        {
+            let (flag, name) = (kind.flag(), kind.name());
             let redlock = config.builder().build()?;
             let all = redlock.addresses().collect::<Vec<_>>().join(", ");
             output.notice(format!(
-                "--masters and REDQUORUM_MASTERS don't replace the config file's sentinel or cluster; using all of: {all}"
+                "{flag} and {name} don't replace the config file's other kinds of master; using all of: {all}"
             ));
         }
-        if config.masters.is_empty() && !has_groups {
-            let none = "no masters are named: use --masters, REDQUORUM_MASTERS or --config";
-            return Err(Exit::Usage(none.to_owned()));
-        }
-        Ok(config)
+        Ok(())
     }
 
     /// The variables, each replaced by its flag if that is given.
@@ -118,13 +150,17 @@ impl Settings {
         let mut overrides = Overrides::from_env();
         overrides.set_flag(Variable::AcceptRisk, &self.accept_risk);
         overrides.set_flag(Variable::Masters, &self.masters);
+        overrides.set_flag(Variable::Cluster, &self.cluster);
+        overrides.set_flag(Variable::Sentinels, &self.sentinels);
         for (variable, flag) in [
+            (Variable::ClusterMasters, &self.cluster_masters),
             (Variable::Config, &self.config),
             (Variable::KeyPrefix, &self.key_prefix),
             (Variable::MaxPause, &self.max_pause),
             (Variable::MaxTtl, &self.max_ttl),
             (Variable::Owner, &self.owner),
             (Variable::PasswordFile, &self.password_file),
+            (Variable::SentinelMaster, &self.sentinel_master),
             (Variable::SentinelPasswordFile, &self.sentinel_password_file),
             (Variable::TlsCaFile, &self.tls_ca_file),
             (Variable::TlsCertFile, &self.tls_cert_file),
@@ -133,13 +169,6 @@ impl Settings {
             overrides.set_flag(variable, flag.as_slice());
         }
         overrides
-    }
-
-    /// The URLs in the flags or the variable, as one list.
-    fn urls(&self) -> String {
-        let overrides = self.overrides();
-        let urls = overrides.values(Variable::Masters).join(OsStr::new(" "));
-        urls.to_string_lossy().into_owned()
     }
 
     /// The accepted risks that [`config`](Self::config) has determined.
@@ -188,10 +217,23 @@ impl Settings {
         let risks = risks.map(|_| self.accepted_risks().names().join(","));
         let flags = [
             (Variable::Config, Some(config)),
-            (Variable::Masters, Some(self.masters_argument())),
+            (
+                Variable::Masters,
+                Some(servers_argument(&overrides, Variable::Masters)),
+            ),
             (Variable::KeyPrefix, prefix),
             (Variable::AcceptRisk, risks),
         ];
+        let groups = [
+            Variable::Cluster,
+            Variable::ClusterMasters,
+            Variable::Sentinels,
+            Variable::SentinelMaster,
+        ];
+        let groups = groups.map(|variable| {
+            let argument = || servers_argument(&overrides, variable);
+            (variable, overrides.is_set(variable).then(argument))
+        });
         let files = [
             Variable::PasswordFile,
             Variable::SentinelPasswordFile,
@@ -204,26 +246,35 @@ impl Settings {
         words.extend(
             flags
                 .into_iter()
+                .chain(groups)
                 .chain(files)
                 .filter_map(|(variable, value)| Some(format!("{}={}", variable.flag(), value?))),
         );
         words.extend(self.no_quarantine.then(|| "--no-quarantine".to_owned()));
         words.join(" ")
     }
+}
 
-    /// The value of `--masters` in a printed command. URLs that may contain a secret are replaced
-    /// with a shell variable, and the shell refuses the command if that is unset.
-    fn masters_argument(&self) -> String {
-        let urls = self.urls();
-        if !may_have_secret(&urls) {
-            return quote(urls.as_bytes());
-        }
-        let variable = match std::env::var("REDQUORUM_MASTERS") {
-            Ok(value) if value == urls => "REDQUORUM_MASTERS",
-            _ => "MASTER_URLS",
-        };
-        format!("\"${{{variable}:?set it to the URLs of the masters}}\"")
+/// The value of a flag such as `--masters` in a printed command. URLs that may contain a secret are
+/// replaced with a shell variable, and the shell refuses the command if that is unset.
+fn servers_argument(overrides: &Overrides, variable: Variable) -> String {
+    let urls = overrides.values(variable).join(OsStr::new(" "));
+    if !may_have_secret(&urls.to_string_lossy()) {
+        return quote(urls.as_bytes());
     }
+    let (placeholder, content) = match variable {
+        Variable::Sentinels => ("SENTINEL_URLS", "URLs of the sentinels"),
+        Variable::SentinelMaster => ("MASTER_URL", "URL of the primary"),
+        Variable::Cluster => ("NODE_URLS", "URLs of the nodes"),
+        _ => ("MASTER_URLS", "URLs of the masters"),
+    };
+    let is_from_variable = std::env::var_os(variable.name()) == Some(urls);
+    let name = if is_from_variable {
+        variable.name()
+    } else {
+        placeholder
+    };
+    format!("\"${{{name}:?set it to the {content}}}\"")
 }
 
 /// Whether any of these valid URLs has a password, parameters or a fragment.

@@ -202,7 +202,8 @@ impl Fault {
     pub(crate) fn cluster_node() -> Self {
         Fault::Unusable {
             cause: "it is one node of a cluster".into(),
-            remedy: "stop all clients first, then configure it under `cluster`, not `masters`",
+            remedy: "stop all clients first, then configure it under `cluster`, not `masters`, \
+                as by REDQUORUM_CLUSTER and REDQUORUM_CLUSTER_MASTERS, or --cluster and --cluster-masters",
         }
     }
 

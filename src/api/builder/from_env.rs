@@ -6,8 +6,8 @@ use crate::api::environment::{Overrides, Variable};
 use crate::runtime::flush;
 use crate::runtime::log::{self, log};
 
-const NO_MASTERS: &str =
-    "no masters are named; set it to their URLs, or set REDQUORUM_CONFIG to a file that has them";
+const NO_MASTERS: &str = "no masters are named; set it to their URLs, or set REDQUORUM_CLUSTER, \
+    REDQUORUM_SENTINELS or REDQUORUM_CONFIG";
 
 impl Builder {
     /// Returns a builder with the settings that the `redquorum` command would take from the
@@ -23,8 +23,11 @@ impl Builder {
     /// ```
     ///
     /// The manual lists [the variables](crate::guide::settings). `REDQUORUM_CONFIG` names a TOML
-    /// file, which can have every setting. A variable overrides the file, but `REDQUORUM_MASTERS`
-    /// does not replace the file's `sentinel` or `cluster`. An empty variable counts as unset.
+    /// file, which can have every setting. A variable overrides the file, and an empty one counts
+    /// as unset.
+    ///
+    /// One of `REDQUORUM_MASTERS`, `REDQUORUM_CLUSTER` and `REDQUORUM_SENTINELS` names the masters.
+    /// It replaces only the file's masters of the same kind.
     ///
     /// **`REDQUORUM_CONFIG` needs the Cargo feature `config`**, which has the parser for TOML.
     /// Without the feature, this call fails if that variable is set.

@@ -4,6 +4,7 @@
 //! module, so that one env file means the same to both. It is not part of the stable API.
 
 pub mod job;
+mod masters;
 pub mod parse;
 mod unknown;
 mod variable;
@@ -43,12 +44,20 @@ impl Overrides {
     }
 
     /// Replaces a variable with the values of its flag, if there are any. An empty value only hides
-    /// the variable, except that an empty key prefix also overrides the file's.
+    /// the variable, except that an empty key prefix also overrides the file's. A flag for one kind
+    /// of master also hides the variables of the other kinds.
     pub fn set_flag(&mut self, variable: Variable, values: &[OsString]) {
-        if !values.is_empty() {
-            let (source, values) = (variable.flag(), values.to_vec());
-            self.0.insert(variable, Given { source, values });
+        if values.is_empty() {
+            return;
         }
+        if let Some(kind) = variable.kind_of_master() {
+            self.0.retain(|other, given| {
+                let is_flag = given.source == other.flag();
+                is_flag || other.kind_of_master().is_none_or(|other| other == kind)
+            });
+        }
+        let (source, values) = (variable.flag(), values.to_vec());
+        self.0.insert(variable, Given { source, values });
     }
 
     /// The values of the flag, or else the value of the variable.
@@ -73,11 +82,7 @@ impl Overrides {
         unknown::check()?;
         let mut config = self.config_file()?;
         self.override_files(&mut config)?;
-        let lists = self.texts(Variable::Masters)?;
-        if lists.iter().any(|list| !list.trim().is_empty()) {
-            let urls = parse::urls(&lists);
-            config.masters = urls.map_err(|reason| self.blame(Variable::Masters, reason))?;
-        }
+        self.override_masters(&mut config)?;
         let risks = self.parsed(Variable::AcceptRisk, parse::risks)?;
         if let Some(risks) = risks.filter(|risks| !risks.is_empty()) {
             config.accept_risk = risks.iter().map(Risk::to_string).collect();

@@ -54,6 +54,20 @@ pub(super) fn urls(lists: &[&str]) -> Result<Vec<String>, String> {
     Ok(urls)
 }
 
+/// Checks a single URL.
+pub(super) fn url(text: &str) -> Result<String, String> {
+    let [url] = <[String; 1]>::try_from(urls(&[text])?)
+        .map_err(|_| "it takes one URL; use the config file for several groups")?;
+    Ok(url)
+}
+
+/// Parses the number of masters that a cluster counts as.
+pub(super) fn count_of_masters(text: &str) -> Result<usize, String> {
+    let count = text.trim().parse().ok();
+    let count = count.filter(|count| *count > 0 && check_count(*count).is_ok());
+    count.ok_or_else(|| explain(text, "it takes a number from 1 to 64, usually 3"))
+}
+
 /// Reads the config file.
 pub(super) fn config_file(path: &Path) -> Result<Config, String> {
     if path.to_string_lossy().contains("://") && !path.exists() {

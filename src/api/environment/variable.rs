@@ -5,6 +5,8 @@
 #[expect(missing_docs, reason = "docs/settings.md describes each setting")]
 pub enum Variable {
     AcceptRisk,
+    Cluster,
+    ClusterMasters,
     Config,
     KeyPrefix,
     Masters,
@@ -12,7 +14,9 @@ pub enum Variable {
     MaxTtl,
     Owner,
     PasswordFile,
+    SentinelMaster,
     SentinelPasswordFile,
+    Sentinels,
     TlsCaFile,
     TlsCertFile,
     TlsKeyFile,
@@ -22,8 +26,10 @@ pub enum Variable {
 
 impl Variable {
     /// All variables.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 18] = [
         Self::AcceptRisk,
+        Self::Cluster,
+        Self::ClusterMasters,
         Self::Config,
         Self::KeyPrefix,
         Self::Masters,
@@ -31,7 +37,9 @@ impl Variable {
         Self::MaxTtl,
         Self::Owner,
         Self::PasswordFile,
+        Self::SentinelMaster,
         Self::SentinelPasswordFile,
+        Self::Sentinels,
         Self::TlsCaFile,
         Self::TlsCertFile,
         Self::TlsKeyFile,
@@ -39,10 +47,22 @@ impl Variable {
         Self::Wait,
     ];
 
+    /// The variable with the addresses of the kind of master that this one describes, if any.
+    pub(super) fn kind_of_master(self) -> Option<Self> {
+        match self {
+            Self::Masters => Some(Self::Masters),
+            Self::Cluster | Self::ClusterMasters => Some(Self::Cluster),
+            Self::Sentinels | Self::SentinelMaster => Some(Self::Sentinels),
+            _ => None,
+        }
+    }
+
     /// The name in the environment.
     pub fn name(self) -> &'static str {
         match self {
             Self::AcceptRisk => "REDQUORUM_ACCEPT_RISK",
+            Self::Cluster => "REDQUORUM_CLUSTER",
+            Self::ClusterMasters => "REDQUORUM_CLUSTER_MASTERS",
             Self::Config => "REDQUORUM_CONFIG",
             Self::KeyPrefix => "REDQUORUM_KEY_PREFIX",
             Self::Masters => "REDQUORUM_MASTERS",
@@ -50,7 +70,9 @@ impl Variable {
             Self::MaxTtl => "REDQUORUM_MAX_TTL",
             Self::Owner => "REDQUORUM_OWNER",
             Self::PasswordFile => "REDQUORUM_PASSWORD_FILE",
+            Self::SentinelMaster => "REDQUORUM_SENTINEL_MASTER",
             Self::SentinelPasswordFile => "REDQUORUM_SENTINEL_PASSWORD_FILE",
+            Self::Sentinels => "REDQUORUM_SENTINELS",
             Self::TlsCaFile => "REDQUORUM_TLS_CA_FILE",
             Self::TlsCertFile => "REDQUORUM_TLS_CERT_FILE",
             Self::TlsKeyFile => "REDQUORUM_TLS_KEY_FILE",
@@ -63,6 +85,8 @@ impl Variable {
     pub fn flag(self) -> &'static str {
         match self {
             Self::AcceptRisk => "--accept-risk",
+            Self::Cluster => "--cluster",
+            Self::ClusterMasters => "--cluster-masters",
             Self::Config => "--config",
             Self::KeyPrefix => "--key-prefix",
             Self::Masters => "--masters",
@@ -70,7 +94,9 @@ impl Variable {
             Self::MaxTtl => "--max-ttl",
             Self::Owner => "--owner",
             Self::PasswordFile => "--password-file",
+            Self::SentinelMaster => "--sentinel-master",
             Self::SentinelPasswordFile => "--sentinel-password-file",
+            Self::Sentinels => "--sentinels",
             Self::TlsCaFile => "--tls-ca-file",
             Self::TlsCertFile => "--tls-cert-file",
             Self::TlsKeyFile => "--tls-key-file",

@@ -44,6 +44,13 @@ async fn each_variable_gives_the_clean_result_or_names_the_cause() {
     let quarantined = format!("redquorum --config= -m {url} status");
     let strict = "redquorum status --strict";
     let who = "redquorum run a -- redquorum who a";
+    // This name is refused after the settings are checked, and before anything is sent.
+    let unsent = |flag: &str| format!("redquorum {flag} who {}", "x".repeat(9_000));
+    let is_read = Some("check the name");
+    let nodes = unsent("--cluster-masters 3");
+    let count = unsent(&format!("--cluster {url}"));
+    let sentinels = unsent("--sentinel-master redis://group");
+    let group = unsent(&format!("--sentinels {url}"));
     // The last column shows that the value was understood. No form of a path is.
     let rows = [
         (
@@ -52,6 +59,8 @@ async fn each_variable_gives_the_clean_result_or_names_the_cause() {
             strict,
             Some("1 of 1 masters"),
         ),
+        ("CLUSTER", &url, &nodes, is_read),
+        ("CLUSTER_MASTERS", "3", &count, is_read),
         ("CONFIG", "config.toml", run, None),
         ("KEY_PREFIX", "lock:", run, None),
         ("MASTERS", &url, status, Some("1 of 1 masters")),
@@ -64,7 +73,9 @@ async fn each_variable_gives_the_clean_result_or_names_the_cause() {
         ),
         ("OWNER", "web-1", who, None),
         ("PASSWORD_FILE", "password", &login, None),
+        ("SENTINEL_MASTER", "redis://group", &group, is_read),
         ("SENTINEL_PASSWORD_FILE", "password", run, None),
+        ("SENTINELS", &url, &sentinels, is_read),
         ("TLS_CA_FILE", "certificate", &tls, None),
         ("TLS_CERT_FILE", "certificate", &tls, None),
         ("TLS_KEY_FILE", "certificate", &key, None),

@@ -9,6 +9,7 @@ mod from_env;
 pub mod helpers;
 #[cfg(target_os = "linux")]
 mod limits;
+mod topologies;
 mod unknown_variables;
 mod urls;
 mod wrong_server;

@@ -11,7 +11,8 @@ use crate::settings::risk::Risk;
 /// With `cluster`, each key gets a hash tag before it, which acts like another key prefix. So two
 /// clients that differ in this setting don't exclude each other, even during the change.
 pub(crate) const CLUSTER_NODE_WARNING: &str = "it is one node of a cluster, and clients that know that use other keys, so they can hold \
-    the same lock: stop all clients first, then configure it under `cluster`, not `masters`";
+    the same lock: stop all clients first, then configure it under `cluster`, not `masters`, \
+    as by REDQUORUM_CLUSTER and REDQUORUM_CLUSTER_MASTERS, or --cluster and --cluster-masters";
 
 const MAY_VOTE_TWICE: &str = "it can't be identified, so it may be the same server as another master, and would have two \
     votes: allow +info, undo a renaming of INFO, or use a server with a run_id";

@@ -354,7 +354,8 @@ impl MasterInfo {
         let disqualified = match self.register_voter(&info) {
             _ if info.is_sentinel => Some(Fault::Unusable {
                 cause: "it is a sentinel".into(),
-                remedy: "configure it under `sentinel`; in a config file: \
+                remedy: "configure it under `sentinel`, as by REDQUORUM_SENTINELS and REDQUORUM_SENTINEL_MASTER, \
+                    or --sentinels and --sentinel-master; in a config file: \
                     sentinel = [{ master = \"redis://NAME-OF-THE-GROUP\", sentinels = [\"redis://host:port\"] }] \
                     (for TLS, write rediss://)",
             }),
