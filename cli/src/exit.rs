@@ -67,6 +67,9 @@ pub enum Exit {
     Blocked(String),
     #[error(transparent)]
     Admin(#[from] AdminError),
+    /// What `unlock` has removed before the error.
+    #[error("{1}; only {0} were removed for certain, so run the command again")]
+    Incomplete(String, AdminError),
     #[error("can't read the locks: {0}")]
     Unreadable(String),
     #[error("nothing was removed: not confirmed (--yes skips the question)")]
@@ -121,7 +124,9 @@ impl Exit {
                 _ => UNAVAILABLE,
             },
             Exit::Admin(error) if error.invalid.is_some() => 65,
-            Exit::Admin(_) | Exit::Unreadable(_) | Exit::Unsafe(_) => UNAVAILABLE,
+            Exit::Admin(_) | Exit::Incomplete(..) | Exit::Unreadable(_) | Exit::Unsafe(_) => {
+                UNAVAILABLE
+            }
             Exit::Nested(_)
             | Exit::AlreadyRan(..)
             | Exit::Done(..)

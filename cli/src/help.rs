@@ -209,7 +209,10 @@ JSON fields:
   `lock`, `lock_escaped`, `key`, `holders`, `removed`, `markers`, `missing_masters`
 
   The fields other than `removed` are as for `who`, and so is `markers_fault`. The lock is freed
-  before the scan for markers, but the JSON is printed only after it.";
+  before the scan for markers, but the JSON is printed only after it.
+
+  Without a name, the fields are `key_prefix`, `locks` and `removed`. The `locks` are as for `list`,
+  with only the selected holders.";
 
 pub const TOP: &str = "\
 A lock that is held only between two samples is not seen.

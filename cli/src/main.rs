@@ -121,6 +121,9 @@ enum Command {
     ///
     /// Shows the holders and asks for confirmation. A holder may still be working, so stop it first
     /// if you can. The markers of a job's runs stay; --once removes one.
+    ///
+    /// Without a name, it scans the masters as `list` does, and frees the locks that match all of
+    /// --starts-with, --host, --pid and --holder. It removes only the holders that it has shown.
     #[command(after_long_help = help::UNLOCK)]
     Unlock(locks::Unlock),
     /// Watch the locks in a live table, with the stuck ones first.

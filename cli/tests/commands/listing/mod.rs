@@ -5,6 +5,7 @@ mod names;
 mod origins;
 mod scan;
 mod unclear;
+mod unlock_many;
 
 use crate::shell::Host;
 use crate::support::client;

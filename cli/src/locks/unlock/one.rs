@@ -1,48 +1,35 @@
-//! `unlock`: removes the holders of a lock, or a marker.
+//! `unlock NAME`: removes the holders of one lock, or a marker.
 
-use std::io::{self, IsTerminal};
-
-use clap::Args;
 use redquorum::overview::is_marker;
-use redquorum::{Holder, HolderInfo, HolderState, Inspection, LockInfo, Redlock, marker};
+use redquorum::{Holder, Inspection, LockInfo, Redlock, marker};
 
-use super::json::{holder_json, name_json};
-use super::markers::{find_markers, ran_by};
-use super::text::{describe, label, master_faults, name_and_key, short_id};
-use super::{holders, refuse_cluster_nodes};
+use super::Unlock;
 use crate::exit::Exit;
+use crate::locks::json::{holder_json, name_json};
+use crate::locks::markers::{find_markers, ran_by};
+use crate::locks::text::{master_faults, name_and_key};
+use crate::locks::{holders, refuse_cluster_nodes};
 use crate::name::Name;
-use crate::output::{Output, escape, print_lines};
+use crate::output::{Output, print_lines};
 use crate::settings::Settings;
-use crate::stderr;
-
-#[derive(Args)]
-pub struct Unlock {
-    /// Name of the lock, as `list` shows it.
-    name: Name,
-    /// Remove the marker of this --once run instead of the lock, so that the job can run again for
-    /// that name.
-    #[arg(long, value_name = "RUN")]
-    once: Option<Name>,
-    /// Remove only the holder with this label or token, or the id that `top` shows.
-    #[arg(long)]
-    holder: Option<String>,
-    /// Don't ask for confirmation.
-    #[arg(long, short)]
-    yes: bool,
-}
 
 impl Unlock {
-    pub async fn run(
+    /// `job` is the name that the user has given, also if --once selects one of its markers.
+    pub(super) async fn unlock_one(
         &self,
+        job: &Name,
         redlock: &Redlock,
         settings: &Settings,
         output: Output,
     ) -> Result<u8, Exit> {
-        let name = &self.target()?;
-        let locks = self.find(redlock, name).await?;
+        let name = &self.target(job)?;
+        let mut locks = redlock.find(name.as_bytes()).await?;
         if !locks.is_empty() {
-            self.confirm(&locks, output)?;
+            self.filter.apply(&mut locks)?;
+            if locks.is_empty() {
+                return Err(self.filter.refuse_as_no_holder_of(name));
+            }
+            self.confirm(&locks, "Unlock?", output)?;
         }
         let mut removed = 0;
         for lock in &locks {
@@ -64,7 +51,7 @@ impl Unlock {
         let mut json = name_json(name, settings);
         json["holders"] = holders(&locks).map(holder_json).collect();
         json["removed"] = removed.into();
-        let found = find_markers(redlock, &self.name, &mut json, output).await;
+        let found = find_markers(redlock, job, &mut json, output).await;
         let markers = found.map(|(markers, _)| markers).unwrap_or_default();
         let (named, others): (Vec<_>, Vec<_>) = markers.into_iter().partition(is_named_run);
         let mut lines = Vec::from_iter(others.iter().map(|marker| {
@@ -72,7 +59,7 @@ impl Unlock {
             format!("the marker of a run stays; to allow another in its place: {command}")
         }));
         if !named.is_empty() {
-            let command = settings.unlock_command(self.name.as_bytes());
+            let command = settings.unlock_command(job.as_bytes());
             lines.push(format!(
                 "markers of --once runs stay: {}; to allow one of them again: {command} --once RUN",
                 named.len()
@@ -82,60 +69,15 @@ impl Unlock {
     }
 
     /// The name of the lock or marker to remove.
-    fn target(&self) -> Result<Name, Exit> {
+    fn target(&self, job: &Name) -> Result<Name, Exit> {
         match self.once.as_ref().map(Name::as_bytes) {
-            None => Ok(self.name.clone()),
+            None => Ok(job.clone()),
             Some([]) => Err(Exit::Usage(
                 "the name of the run is empty; nothing was removed".to_owned(),
             )),
-            Some(run) => Ok(Name::new(&marker::named(self.name.as_bytes(), run))),
+            Some(run) => Ok(Name::new(&marker::named(job.as_bytes(), run))),
         }
     }
-
-    async fn find(&self, redlock: &Redlock, name: &Name) -> Result<Vec<LockInfo>, Exit> {
-        let mut locks = redlock.find(name.as_bytes()).await?;
-        if let Some(wanted) = self.holder.as_ref().filter(|_| !locks.is_empty()) {
-            for lock in &mut locks {
-                lock.holders.retain(|holder| is_called(holder, wanted));
-            }
-            if holders(&locks).next().is_none() {
-                return Err(Exit::Usage(format!(
-                    "{wanted:?} is not a holder of {name:?}; nothing was removed"
-                )));
-            }
-        }
-        Ok(locks)
-    }
-
-    fn confirm(&self, locks: &[LockInfo], output: Output) -> Result<(), Exit> {
-        let asks = !self.yes && io::stdin().is_terminal();
-        let output = Output {
-            json: output.json && !asks,
-            ..output
-        };
-        describe(locks).iter().for_each(|line| output.notice(line));
-        if holders(locks).any(|holder| holder.state != HolderState::MinHold) {
-            output.notice(
-                "warning: a holder may still be working, and would overlap with the next one",
-            );
-        }
-        let mut answer = String::new();
-        if asks {
-            let prompt = stderr::write("Unlock? [y/N] ".to_owned());
-            prompt
-                .and_then(|()| io::stdin().read_line(&mut answer))
-                .map_err(|_| Exit::Unconfirmed)?;
-        }
-        let is_confirmed = self.yes || ["y", "yes"].contains(&&*answer.trim().to_ascii_lowercase());
-        is_confirmed.then_some(()).ok_or(Exit::Unconfirmed)
-    }
-}
-
-/// Whether `text` is a holder's label or token, as it is stored or as the command prints it.
-fn is_called(holder: &HolderInfo, text: &str) -> bool {
-    let label = label(holder);
-    [label, &escape(label), &holder.token].contains(&text)
-        || short_id(holder).is_some_and(|id| id == text)
 }
 
 /// Says why `unlock` has found nothing to remove. Fails if the key holds another program's value.
