@@ -24,6 +24,7 @@ mod job;
 mod leader;
 mod local_masters;
 mod manual;
+mod scheduled;
 mod tested;
 mod textbook;
 mod tutorial;

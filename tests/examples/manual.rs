@@ -10,6 +10,7 @@ const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
 const README: &str = include_str!("../../README.md");
+const SCHEDULE: &str = include_str!("../../examples/scheduled/schedule.rs");
 const TEXTBOOK: &str = include_str!("../../examples/textbook.rs");
 
 /// The samples of the page that rustdoc does not run are whole items of these examples, in this
@@ -31,7 +32,10 @@ fn assert_shows(page: &str, examples: &[&str]) {
 fn it_shows_the_code_of_the_examples() {
     assert_shows(README, &[BASIC]);
     assert_shows(include_str!("../../docs/guide.md"), &[]);
-    assert_shows(include_str!("../../docs/jobs.md"), &[CHECKOUT, JOB, LEADER]);
+    assert_shows(
+        include_str!("../../docs/jobs.md"),
+        &[CHECKOUT, JOB, SCHEDULE, LEADER],
+    );
     assert_shows(
         include_str!("../../docs/tutorial.md"),
         &[
