@@ -114,6 +114,10 @@ impl World {
     ) -> Kind {
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         match &*words {
+            // The record has the lock's token, but is no write to the lock.
+            [b"EVAL", _, _, key, ..] if is_marker(key) && key.ends_with(b":since") => {
+                self.saw("a failed run was recorded");
+            }
             [b"EVAL", script, _, locks @ .., action] if script.starts_with(b"local action") => {
                 self.saw("a batch was sent");
                 let (keys, tokens) = locks.split_at(locks.len() / 2);
@@ -161,6 +165,11 @@ impl World {
             }
             [b"EVAL", _, b"1", _, token] => {
                 return self.observe_release(master, packet, token, reply);
+            }
+            [b"EVAL", _, b"1", _, marker, value, _]
+                if marker.ends_with(KEPT) && value.ends_with(KEPT) =>
+            {
+                self.saw("a marker got its result");
             }
             [b"EVAL", _, b"1", _, token, value, _] if value.ends_with(KEPT) => {
                 self.saw("a lock stayed taken after its release");

@@ -147,7 +147,12 @@ impl JobHistory {
             [set, key, value, ..] if set == b"SET" && !is_committed(&[value]) => {
                 (key, value, false)
             }
-            [_, _, _, key, pending, value, _] if is_committed(&[value]) => (key, pending, true),
+            // The result of a run replaces a value that is committed already.
+            [_, _, _, key, pending, value, _]
+                if is_committed(&[value]) && !is_committed(&[pending]) =>
+            {
+                (key, pending, true)
+            }
             [_, _, _, _, ticket, token, _] if ticket.ends_with(b"-ticket") => {
                 let token = text(token);
                 let sent = self.acquired_at.entry(token).or_insert(packet.sent);

@@ -30,6 +30,7 @@ const RELEASE_AND_WAKE: &str = script!(
 );
 const EXTEND: &str = script!("extend");
 const SWAP: &str = script!("swap");
+const COUNT_FAILURE: &str = script!("format/base", "format/lock", "count_failure");
 const TAKE_SHARED: &str = script!(
     "format/base",
     "format/lock",
@@ -63,7 +64,14 @@ const JOIN: &str = script!(
 const READ_LOCKS: &str = script!("format/base", "format/lock", "format/queue", "read");
 
 /// What is done with a token. Releases take no notice of the time.
-const OF_TOKENS: [&str; 5] = [RELEASE, EXTEND, TAKE_SHARED, EXTEND_SHARED, RELEASE_SHARED];
+const OF_TOKENS: [&str; 6] = [
+    RELEASE,
+    EXTEND,
+    TAKE_SHARED,
+    EXTEND_SHARED,
+    RELEASE_SHARED,
+    COUNT_FAILURE,
+];
 
 const TAKE: &str = "return redis.call('SET', KEYS[1], ARGV[1], 'NX')";
 const READ: &str = "return redis.call('GET', KEYS[1])";

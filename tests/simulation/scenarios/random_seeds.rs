@@ -158,9 +158,11 @@ fn busy() -> Duration {
 /// What the suite must come by: a run in which nothing goes wrong proves little.
 const WANTED: &[&str] = &[
     "a client was paused",
+    "a failed run was recorded",
     "a leader was elected",
     "a lock had its minimum validity",
     "a loss named its faults",
+    "a marker got its result",
     "a run was skipped",
     "a shutdown was confirmed",
     "a ticket was resumed",

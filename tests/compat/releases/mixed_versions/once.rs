@@ -91,7 +91,7 @@ async fn the_release_takes_the_record_of_a_failure_for_neither_a_marker_nor_a_lo
     let runs = async || operator.last_runs(RESOURCE).await.unwrap();
     eventually("it is recorded", async || runs().await.failure.is_some()).await;
     for order in ["owners", "markers"] {
-        let listed: Vec<serde_json::Value> = released.answers(order).await;
+        let listed: Vec<serde::de::IgnoredAny> = released.answers(order).await;
         assert!(listed.is_empty(), "{order}: {listed:?}");
     }
     assert!(released.answers::<bool>("once x until-success ok").await);
