@@ -37,6 +37,7 @@ impl Target<'_> {
         self.streak = Some(StreakTerms {
             terms: self.terms,
             has_margin: self.has_margin,
+            owner: self.owner.clone(),
         });
     }
 

@@ -19,6 +19,7 @@ use crate::settings::timing::TAKEOVER_TIMEOUT;
 pub(crate) struct StreakTerms {
     pub(crate) terms: Terms,
     pub(crate) has_margin: bool,
+    pub(crate) owner: Option<Arc<str>>,
 }
 
 /// The part of a claim whose lease may be taken over.

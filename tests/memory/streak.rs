@@ -54,7 +54,8 @@ async fn s30_guards_and_sections_of_a_streak_cost_one_acquisition_and_one_releas
 
 #[tokio::test(start_paused = true)]
 async fn s30_only_plain_extended_locks_on_the_same_terms_are_taken_over() {
-    let options: [(Change, bool); 9] = [
+    let options: [(Change, bool); 10] = [
+        (|request| request.owner("another"), false),
         (|request| request.wait(Wait::Forever), true),
         (|request| request.heartbeat(ms(5_000)), true),
         (|request| request.ttl(ms(10_000)), false),
