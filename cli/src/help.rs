@@ -73,8 +73,8 @@ const RUN: &str = r#"JSON:
 const RISKS: &str = "\
 Risks, by their names for --accept-risk:
   `run` refuses to start under these:
-  atomicity      A master is Garnet, Kvrocks or an active replica of KeyDB. It may grant a lock
-                 twice, or let a lock overwrite your data.
+  atomicity      A master is Garnet, Kvrocks, Upstash or an active replica of KeyDB. It may grant
+                 a lock twice, or let a lock overwrite your data.
   calendar       The period of --once-per looks like months or a year, as 30d does. Periods
                  don't follow the calendar, so use --once instead.
   eviction       A master can evict any key, so --once, --once-per and --min-hold are refused.
@@ -82,9 +82,11 @@ Risks, by their names for --accept-risk:
                  can evict locks unnoticed, every run is refused once it has evicted a key.
                  With the risk accepted, a job can run twice, and `run` skips the quarantine
                  after an evicted ledger, in which a lock can then get two holders.
-  identity       A master's INFO is forbidden or has no ids, so it may be the same server as
-                 another master. A single such master gets only a warning, as does one whose
-                 INFO lacks master_replid, or whose address leads to unrelated servers. Accepting
+  expiry         DEL is renamed on a master. That master may still record expiries as DEL in its
+                 append-only file, and then can't restart from the file.
+  identity       A master's address leads to several unrelated servers. Or its INFO is forbidden
+                 or has no ids, so it may be the same server as another master. A single such
+                 master gets only a warning, as does one whose INFO lacks master_replid. Accepting
                  the risk hides those warnings too, but `status --strict` still fails if it
                  finds unrelated servers behind one host name.
   key-prefix     A master is a cluster node, whose keys get a hash tag in clients that have the
@@ -102,8 +104,6 @@ Risks, by their names for --accept-risk:
                  then run again.
 
   Only `status` checks these:
-  expiry         DEL is renamed on a master. That master may still record expiries as DEL in its
-                 append-only file, and then can't restart from the file.
   failover       After a failover, the old primary can go on granting locks beside the new one.
   insecure       A URL has #insecure, so the server's certificate is not verified.
   max-pause      max-pause is set, so a lock can get a second holder after a restart or failover.

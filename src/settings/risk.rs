@@ -83,8 +83,8 @@ pub enum Risk {
     /// server without any id is refused if there are other masters, because it may be one of them,
     /// and would then have two votes.
     ///
-    /// An address is refused once the client's connections have changed twice between unrelated
-    /// servers that run at the same time, and until 20 further dials have reached the same server.
+    /// An address is refused once the client's connections have gone back and forth between unrelated
+    /// servers, and until 20 further dials have reached the same server.
     /// A client whose connections all reach one of the servers notices nothing, and a program
     /// without a multi-thread runtime has only one connection.
     Identity,

@@ -59,8 +59,8 @@ async fn assert_copies_match(server: &Server, guards: &[Guard]) {
 async fn s29_batched_locks_outlive_evictions_and_leave_nothing() {
     for count in [3_usize, 64, 200] {
         let (server, holder, rival) = start().await;
-        // A periodic sweep may come in between.
-        let most = count as u64 / 16 + 2;
+        // A new client lets its first requests go in several waves.
+        let most = count as u64 / 4 + 2;
         let before = script_calls(&server).await;
         let mut guards = take_all(&holder, count).await;
         let calls = script_calls(&server).await - before;

@@ -266,6 +266,7 @@ impl Master {
         }
         let mut network = world.network();
         network.set_master(self.index, Health::Up);
+        network.replace_server(self.index, next == Next::Another);
         let has_marker = server
             .store
             .living(time)

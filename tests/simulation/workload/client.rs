@@ -53,6 +53,10 @@ pub(crate) fn builder(world: &World, client: usize) -> Builder {
     if !setting.min_validity.is_zero() {
         builder = builder.min_validity(setting.min_validity);
     }
+    // Servers without RESP3 keep no queues, and would refuse fair requests.
+    if setting.old {
+        builder = builder.accept_risk(Risk::Permissions);
+    }
     if client < setting.accepting_eviction {
         builder = builder.accept_risk(Risk::Eviction);
     }

@@ -126,16 +126,15 @@ async fn the_risks_of_a_server_are_accepted_by_name() {
         "--lazyfree-lazy-expire",
         "no",
     ];
-    for (options, risk) in [
-        (
-            &["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"][..],
-            "eviction",
-        ),
-        (&renamed_del, "expiry"),
-    ] {
-        let fleet = Fleet::start_with(1, options).await;
-        assert_needs(&Host::new(&fleet.urls()), risk).await;
-    }
+    let evicts_any_key = ["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"];
+    let fleet = Fleet::start_with(1, &evicts_any_key).await;
+    assert_needs(&Host::new(&fleet.urls()), "eviction").await;
+
+    let fleet = Fleet::start_with(1, &renamed_del).await;
+    let host = Host::new(&fleet.urls());
+    host.run(STRICT).await.gave(69, "--accept-risk expiry)");
+    let accepting = format!("{STRICT} --accept-risk no-quarantine,expiry");
+    host.run(&accepting).await.gave(0, "");
 
     let (host, fleet) = Host::with_masters(1).await;
     for (imitation, risk, status) in [

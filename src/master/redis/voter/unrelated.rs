@@ -1,7 +1,7 @@
 //! Notices that a fixed address leads to several unrelated servers, by comparing handshakes (S14).
 //!
 //! One change of the server may be a move of the address, which the quarantine makes safe. So the
-//! client goes on checking the address, and only a second change means that it leads to both.
+//! client goes on checking the address, and only a return to the first server means that it leads to both.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,6 +22,9 @@ pub(crate) const UNRELATED_SERVERS_WARNING: &str = "its address leads to several
 /// servers at random passes once in a million times.
 const DIALS_TO_BE_SURE: u32 = 20;
 
+/// How many of the servers that an address has left are remembered.
+const MOST_LEFT: usize = 64;
+
 /// What the latest dials say about the server of one connection.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Standing {
@@ -40,6 +43,8 @@ pub(super) struct Arrivals {
     latest: Option<OriginalPrimary>,
     /// How many further dials must reach the latest server.
     doubts: u32,
+    /// The servers that the address has left since the doubts began.
+    left: Vec<Arc<str>>,
     is_split: bool,
 }
 
@@ -48,15 +53,28 @@ impl Arrivals {
     /// Returns whether it has run beside the server of the dial before.
     fn record(&mut self, found: Option<&OriginalPrimary>, now: Moment) -> bool {
         let both = self.latest.as_ref().zip(found);
-        let is_unrelated = both.is_some_and(|(earlier, found)| earlier.ran_beside(found, now));
-        if is_unrelated {
-            (self.is_split, self.doubts) = (self.doubts > 0, DIALS_TO_BE_SURE);
+        let unrelated = both.filter(|(earlier, found)| earlier.ran_beside(found, now));
+        let is_unrelated = unrelated.is_some();
+        if let Some((earlier, found)) = unrelated {
+            // A late reply may come from a server that the address had left before.
+            let is_in_order = earlier.asked <= found.asked;
+            self.is_split |= is_in_order && self.left.contains(&found.run_id);
+            self.begin_doubts(is_in_order.then(|| earlier.run_id.clone()));
+        } else if self.doubts > 1 {
+            self.doubts -= 1;
         } else {
-            self.doubts = self.doubts.saturating_sub(1);
-            self.is_split &= self.doubts > 0;
+            (self.doubts, self.is_split) = (0, false);
+            self.left.clear();
         }
         self.latest = found.cloned().or(self.latest.take());
         is_unrelated
+    }
+
+    fn begin_doubts(&mut self, left: Option<Arc<str>>) {
+        self.doubts = DIALS_TO_BE_SURE;
+        let is_new = |server: &Arc<str>| self.left.len() < MOST_LEFT && !self.left.contains(server);
+        let left = left.filter(is_new);
+        self.left.extend(left);
     }
 
     fn standing(&self, server: Option<&Arc<str>>) -> Standing {
@@ -95,7 +113,7 @@ impl MasterInfo {
     /// running, although the other may have started too late for the handshakes to show that.
     pub(super) fn record_running(&self, status: &ServerStatus) {
         if self.standing(status) == Standing::Left {
-            lock(&self.arrivals).doubts = DIALS_TO_BE_SURE;
+            lock(&self.arrivals).begin_doubts(status.original_primary_id.clone());
         }
     }
 
@@ -154,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn s14_a_second_change_splits_the_address_until_enough_dials_agree() {
+    fn s14_a_return_splits_the_address_until_enough_dials_agree() {
         use Standing::*;
         let many = "b".repeat(DIALS_TO_BE_SURE as usize);
         for (dials, expected) in [
@@ -162,6 +180,8 @@ mod tests {
             ("abb".to_owned(), [Left, InDoubt]),
             (format!("ab{many}"), [Left, Sure]),
             (format!("ab{many}a"), [InDoubt, Left]),
+            ("acb".to_owned(), [Left, InDoubt]),
+            ("acba".to_owned(), [Split, Split]),
             ("aba".to_owned(), [Split, Split]),
             (format!("aba{many}"), [Split, Split]),
             (format!("abab{many}"), [Left, Sure]),

@@ -16,6 +16,9 @@ const IDLE: Duration = ms(10_000);
 /// has hung or the client was frozen. Either can hide a failover (S13).
 pub(super) const HANG: Duration = ms(2_000);
 
+/// The least time between two checks of an address, less the time that a dial may take to arrive.
+const CHECK_INTERVAL: Duration = ms(5_000);
+
 /// How many dials a client may make beyond one a second, and one for each broken connection.
 const BURST: u32 = 20;
 
@@ -50,12 +53,29 @@ impl Network {
         if applies
             && let Some(id) = oldest_id
             && self.connections[id].may_only_be_slow(self.connect_timeout)
+            && !self.is_check_due(id)
             && !self.connections[id].take_check_after_hang()
         {
             let problem =
                 format!("P5: c{client} dials m{master} after less than {SILENCE:?} of silence");
             self.report(client, problem);
         }
+    }
+
+    /// Whether the client may check the address beside this connection: its server lacks replicas
+    /// (S13), or the address has led to another server (S14).
+    fn is_check_due(&self, id: usize) -> bool {
+        let connection = &self.connections[id];
+        let (replaced_at, has_moved) = self.new_servers[connection.master];
+        let accepted = &self.paths[connection.client][connection.master].accepted;
+        let last_dial = accepted[connection.set as usize].last();
+        let is_due = last_dial.is_none_or(|(time, _)| now() >= *time + CHECK_INTERVAL);
+        has_moved || connection.dialled_at < replaced_at || connection.lacks_replicas && is_due
+    }
+
+    pub(crate) fn replace_server(&mut self, master: usize, has_run_elsewhere: bool) {
+        let (replaced_at, has_moved) = &mut self.new_servers[master];
+        (*replaced_at, *has_moved) = (now(), *has_moved || has_run_elsewhere);
     }
 
     /// Allows one dial for each connection that is open to this master.

@@ -28,6 +28,8 @@ pub(crate) struct Network {
     connections: Vec<Connection>,
     /// By client: the servers to which the endpoint leads new connections.
     endpoints: Vec<Vec<usize>>,
+    /// When each master last got a new server, and whether one of them had been running elsewhere.
+    new_servers: Vec<(Duration, bool)>,
     clients: Vec<Health>,
     /// When each client last ended a pause.
     resumed_at: Vec<Option<Duration>>,
@@ -164,6 +166,8 @@ struct Connection {
     has_unchecked_hang: bool,
     /// The server has lost its ledger, so the client replaces this connection.
     has_lost_ledger: bool,
+    /// Its server may be a primary that can fail over, and lists no replica.
+    lacks_replicas: bool,
 }
 
 pub(crate) struct Packet {
@@ -197,6 +201,7 @@ impl Network {
             paths: (0..setting.clients).map(paths).collect(),
             connections: Vec::new(),
             endpoints: vec![vec![0]; setting.clients],
+            new_servers: vec![Default::default(); setting.masters],
             clients: vec![Health::Down; setting.clients],
             resumed_at: vec![None; setting.clients],
             started_at: vec![Duration::ZERO; setting.clients],
@@ -344,6 +349,9 @@ impl Network {
             is_refusal = refusals.iter().any(|code| text.contains(code));
             if connection.ready_at.is_none_or(|time| time >= now()) {
                 connection.has_replicas |= text.contains("repl_backlog_active:1");
+                connection.lacks_replicas |= text.contains("connected_slaves:0")
+                    && (connection.has_replicas || !text.contains("master_replid2:0000"));
+                connection.has_replicas |= connection.lacks_replicas;
                 connection.had_late_handshake =
                     now() >= connection.dialled_at + self.connect_timeout;
             }
