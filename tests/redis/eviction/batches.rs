@@ -59,8 +59,15 @@ async fn assert_copies_match(server: &Server, guards: &[Guard]) {
 async fn s29_batched_locks_outlive_evictions_and_leave_nothing() {
     for count in [3_usize, 64, 200] {
         let (server, holder, rival) = start().await;
-        // A new client lets its first requests go in several waves.
-        let most = count as u64 / 4 + 2;
+        // The first batch loads the scripts. A periodic sweep may add a call.
+        on_the_worker(join_all(
+            take_all(&holder, count)
+                .await
+                .into_iter()
+                .map(Guard::release),
+        ))
+        .await;
+        let most = count.div_ceil(64) as u64 + 1;
         let before = script_calls(&server).await;
         let mut guards = take_all(&holder, count).await;
         let calls = script_calls(&server).await - before;

@@ -72,6 +72,13 @@ impl World {
             }
             return;
         }
+        if let Some(commands) = commands_of_batch(&words, reply) {
+            self.saw("a batch was sent");
+            for (words, reply) in commands {
+                self.executed(master, client, packet, words, &reply);
+            }
+            return;
+        }
         let words = without_ledger(words);
         let words = as_set(&words).unwrap_or(words);
         if let Some(key) = key(&words) {
@@ -117,19 +124,6 @@ impl World {
             // The record has the lock's token, but is no write to the lock.
             [b"EVAL", _, _, key, ..] if is_marker(key) && key.ends_with(b":since") => {
                 self.saw("a failed run was recorded");
-            }
-            [b"EVAL", script, _, locks @ .., action] if script.starts_with(b"local action") => {
-                self.saw("a batch was sent");
-                let (keys, tokens) = locks.split_at(locks.len() / 2);
-                for (key, token) in keys.iter().zip(tokens) {
-                    match *action {
-                        b"check" => {}
-                        b"release" => {
-                            self.observe_release(master, packet, token, reply);
-                        }
-                        _ => self.extended(master, packet, key, token, reply),
-                    }
-                }
             }
             // A read, with the ranks of the members.
             [b"EVAL", .., b"0", b"0" | b"511"] if !words.iter().any(|word| is_process(word)) => {
@@ -321,6 +315,49 @@ fn as_set(words: &[Vec<u8>]) -> Option<Words> {
     let set: [&[u8]; 6] = [b"SET", key, value, b"NX", b"PX", ttl];
     (eval == b"EVAL" && keys == b"1" && value.ends_with(KEPT))
         .then(|| set.map(<[u8]>::to_vec).into())
+}
+
+/// The commands that one call of a script in `batch/` stands for, with their replies.
+fn commands_of_batch(words: &[Vec<u8>], reply: &Reply) -> Option<Vec<(Words, Reply)>> {
+    let [eval, script, count, rest @ ..] = words else {
+        return None;
+    };
+    let script = String::from_utf8_lossy(script);
+    if eval != b"EVAL" || !script.contains("local action, millis") {
+        return None;
+    }
+    let count: usize = String::from_utf8_lossy(count).parse().ok()?;
+    let (keys, arguments) = rest.split_at(count);
+    let locks = count - usize::from(script.contains("local ledger,"));
+    let millis = arguments.get(locks + 1).map_or(&[][..], |millis| millis);
+    let command = |index: usize| {
+        let (key, token) = (&*keys[index], &*arguments[index]);
+        let (words, yes, no): (&[&[u8]], _, _) = match &*arguments[locks] {
+            b"take" => (
+                &[b"SET", key, token, b"NX", b"PX", millis],
+                Reply::Okay,
+                Reply::Nil,
+            ),
+            b"extend" => (
+                &[b"EVAL", b"run", b"1", key, token, millis, millis],
+                Reply::Int(1),
+                Reply::Int(0),
+            ),
+            b"release" => (
+                &[b"EVAL", b"run", b"1", key, token],
+                Reply::Int(1),
+                Reply::Int(0),
+            ),
+            _ => (&[b"GET", key], Reply::Bulk(token.to_vec()), Reply::Nil),
+        };
+        let reply = match reply {
+            Reply::Bulk(digits) if digits[index] == b'1' => yes,
+            Reply::Bulk(_) => no,
+            refusal => refusal.clone(),
+        };
+        (words.iter().map(|word| word.to_vec()).collect(), reply)
+    };
+    Some((0..locks).map(command).collect())
 }
 
 /// The commands that one call of `each/` stands for, with their replies.

@@ -188,6 +188,9 @@ impl Session {
     ) -> Vec<usize> {
         if let Some(error) = ServerError::of_answer(&answer) {
             self.note_sharding(error);
+            // Later single commands are resent with their source, and must not overtake these.
+            self.has_lost_scripts
+                .fetch_or(error == ServerError::NoScript, Ordering::Relaxed);
             return batch.to_vec();
         }
         let results = match answer {

@@ -214,7 +214,9 @@ impl MasterInfo {
         if info.is_cluster_node && self.route.slot().is_none() {
             warnings.push((Topic::KeyPrefix, CLUSTER_NODE_WARNING.into()));
         }
-        let mut status = self.record_server(info, stamp, pause, ledger, address, asked)?;
+        // Read the time after the replies, so that the server is at least as old as they report.
+        let times = (asked, self.eligibility.clock.now());
+        let mut status = self.record_server(info, stamp, pause, ledger, address, times)?;
         // The stamp is an earlier reading of the server's clock, made by the client that stored it.
         self.record_time(&server, stamp.map(|stamp| stamp.first), None);
         self.record_time(&server, server.time, Some(asked));
@@ -335,10 +337,8 @@ impl MasterInfo {
         pause: StoredPause,
         ledger: Ledger,
         address: &str,
-        asked: Moment,
+        (asked, answered): (Moment, Moment),
     ) -> RedisResult<ServerStatus> {
-        // Read the time after the replies, so that the server is at least as old as they report.
-        let answered = self.eligibility.clock.now();
         let mut history = lock(&self.history);
         // Refuse a primary that was just replaced, because going back would count as another
         // failover, and cost holders their TTL margin (S22). With `max_pause` the primary is

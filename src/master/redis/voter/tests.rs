@@ -54,8 +54,14 @@ fn ages<const N: usize>(answers: [(u64, Info, Option<u64>); N]) -> [u64; N] {
         let answered = Moment::from_origin(secs(answered));
         let pause = StoredPause::of(&info, &master_info.eligibility);
         let stamp = stamp.map(|since| secs(since).into());
-        let status =
-            master_info.record_server(info, stamp, pause, Ledger::default(), "a", answered);
+        let status = master_info.record_server(
+            info,
+            stamp,
+            pause,
+            Ledger::default(),
+            "a",
+            (answered, answered),
+        );
         status.unwrap().server_term.age().at(answered).as_secs()
     })
 }

@@ -355,7 +355,10 @@ impl Network {
                 connection.had_late_handshake =
                     now() >= connection.dialled_at + self.connect_timeout;
             }
-            connection.unanswered.pop_front();
+            let sent = connection.unanswered.pop_front();
+            // The client can't tell for how long a server had hung before a probe was sent.
+            connection.has_unchecked_hang |= connection.lacks_replicas
+                && sent.is_some_and(|sent| now() >= sent + dial_limits::HANG / 2);
             let previous = connection.answered_at.replace(now());
             connection.has_unchecked_hang |=
                 previous.is_some_and(|at| now() >= at + dial_limits::HANG);
