@@ -77,11 +77,7 @@ impl<K: Kind> Request<K> {
         };
         let result = tokio::select! {
             biased;
-            () = cancellation => {
-                sections::record_refusal(activity);
-                activity.refusals.record();
-                Err(LockError::Shutdown)
-            }
+            () = cancellation => Err(LockError::Shutdown),
             result = in_span!(
                 "lock",
                 resource = as_text(&self.resource),
@@ -89,6 +85,10 @@ impl<K: Kind> Request<K> {
                 acquire(activity)
             ) => result,
         };
+        if matches!(result, Err(LockError::Shutdown)) {
+            sections::record_refusal(activity);
+            activity.refusals.record();
+        }
         self.coordinator
             .log_outcome(&activity.incidents, result.as_ref().err());
         #[cfg(feature = "metrics")]

@@ -223,6 +223,7 @@ impl Guard {
             let (elapsed, report) = Default::default();
             return Err(ExtendError::Lost { elapsed, report });
         }
+        self.lease.forbid_takeover();
         let masters = self.lease.claim().live_masters();
         // If `ttl` is long, start the background task that puts the key back after a master
         // restarts.

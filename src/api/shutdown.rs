@@ -195,7 +195,8 @@ impl Redlock {
     /// the call.
     ///
     /// Work under a guard gets no further lock, and may then be left half done. So the call fails if
-    /// a task whose request it has refused releases or drops a guard afterwards.
+    /// a task whose request it has refused releases or drops a guard afterwards. It can't tell that
+    /// a refused task was working for another one that has a guard.
     ///
     /// Two kinds of unfinished section are logged, but don't make the call fail:
     ///

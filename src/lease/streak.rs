@@ -81,6 +81,11 @@ impl LeaseState {
         }
     }
 
+    /// Keeps the lease from being passed on, because its key may get another life than its terms have.
+    pub(crate) fn forbid_takeover(&self) {
+        self.token_use.decide(TokenUse::READ);
+    }
+
     /// Ends the lease, and passes the lock to the next task of this process. If this returns false, the
     /// caller must release the lock. Must not be called in a forked child.
     pub(crate) fn pass_on(&self) -> bool {

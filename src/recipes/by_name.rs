@@ -61,7 +61,8 @@ const MOST_UNRELEASED: usize = 64;
 ///   that name can stay for their whole TTL during that minute**. Such an extension refers to the
 ///   latest lock.
 ///
-/// A call that comes later than that can affect another task's lock. A guard has no such risk.
+/// If several locks in a row expire unreleased, that minute counts from the first. A call that comes
+/// later, or a second release of one lock, can affect another task's lock. A guard has no such risk.
 #[derive(Clone)]
 pub struct NamedLocks {
     redlock: Redlock,

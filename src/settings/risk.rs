@@ -86,7 +86,8 @@ pub enum Risk {
     /// An address is refused once the client's connections have gone back and forth between unrelated
     /// servers, and until 20 further dials have reached the same server.
     /// A client whose connections all reach one of the servers notices nothing, and a program
-    /// without a multi-thread runtime has only one connection.
+    /// without a multi-thread runtime has only one connection. Nor is a server compared that was
+    /// once a replica.
     Identity,
     /// A master's certificate is not verified.
     Insecure,

@@ -8,6 +8,7 @@ use redquorum::{HoldError, LockError, Redlock, ShutdownError, Wait};
 use tokio::time::sleep;
 
 use crate::harness::on_virtual_time;
+use crate::support::call::Call;
 use crate::support::kind::Kind;
 use crate::support::wait::LIMIT;
 use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
@@ -113,19 +114,20 @@ fn p4_a_drain_fails_if_it_refuses_a_lock_to_the_holder_of_a_guard() {
         for kind in Kind::all_but(&[]).filter(|kind| kind.has_guard()) {
             for asks_under_guard in [true, false] {
                 let redlock = client(&memory_masters());
-                let ask = |redlock: Redlock| async move {
-                    redlock.shutting_down().await;
-                    assert_matches!(redlock.lock("inner").await, Err(LockError::Shutdown));
+                let further = kind.prepare(&redlock, "inner").await;
+                let ask = |call: Call| async move {
+                    call.redlock.shutting_down().await;
+                    assert_matches!(call.acquire(LIMIT).await, Err(LockError::Shutdown));
                 };
                 // The guard is not used in the task that has acquired it.
                 let held = kind.call(&redlock, "outer").acquire(LIMIT).await.unwrap();
-                let inner = asks_under_guard.then(|| ask(redlock.clone()));
+                let inner = asks_under_guard.then(|| ask(further.clone()));
                 let work = tokio::spawn(async move {
                     OptionFuture::from(inner).await;
                     sleep(ms(500)).await;
                     held.release().await.unwrap();
                 });
-                let unrelated = tokio::spawn(ask(redlock.clone()));
+                let unrelated = tokio::spawn(ask(further));
                 let drained = redlock.drain(ms(5_000)).await;
                 tokio::try_join!(work, unrelated).unwrap();
                 let is_told = |error: ShutdownError| error.to_string().contains("under a guard");

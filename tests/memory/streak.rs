@@ -84,7 +84,7 @@ async fn s30_only_plain_extended_locks_on_the_same_terms_are_taken_over() {
 
 #[tokio::test(start_paused = true)]
 async fn s30_a_holder_that_may_still_write_or_has_seen_its_token_releases_the_lock() {
-    for end in ["dropped", "cancelled", "token", "fenced", "job"] {
+    for end in ["dropped", "cancelled", "token", "extended", "fenced", "job"] {
         let (masters, redlock) = masters_and_client::<3>();
         let (request, mut before) = (redlock.lock(KEY), None);
         let mut next = None;
@@ -102,6 +102,12 @@ async fn s30_a_holder_that_may_still_write_or_has_seen_its_token_releases_the_lo
                 let section =
                     async |lease: redquorum::LeaseHandle| (lease.token().len(), work().await);
                 request.hold(section).await.unwrap();
+            }
+            "extended" => {
+                let guard = request.await.unwrap();
+                guard.extend(ms(600_000)).await.unwrap();
+                work().await;
+                guard.release().await.unwrap();
             }
             "fenced" => request.fenced().hold(async |_| work().await).await.unwrap(),
             _ => {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use futures::future::join_all;
 use redquorum::{Redlock, Wait};
-use tokio::io::copy;
+use tokio::io::{AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -249,8 +249,11 @@ async fn s13_a_client_that_starts_after_the_promotion_follows_the_address_on_a_c
     })
     .await;
     let mut idle = Vec::new();
-    for _ in 0..400 {
-        idle.push(TcpStream::connect(old.addr()).await.unwrap());
+    for number in 0..100 {
+        let mut subscriber = TcpStream::connect(old.addr()).await.unwrap();
+        let subscribe = format!("SUBSCRIBE other:{number}\r\n");
+        subscriber.write_all(subscribe.as_bytes()).await.unwrap();
+        idle.push(subscriber);
     }
     let address = Proxy::in_front_of(old.addr()).await;
     let _redlock = client::connect(address.builder()).await;

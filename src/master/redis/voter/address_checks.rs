@@ -37,15 +37,19 @@ pub(crate) struct Count {
     pub(crate) connections: u32,
     /// The channels of all programs, or their connections if the server shows no channel.
     pub(crate) channels: u32,
+    /// The connections that track keys, if the server shows any.
+    pub(crate) tracking: Option<u32>,
 }
 
 impl Count {
     pub(super) fn of(info: &Info, asked: Instant, took: Duration) -> Self {
+        let tracking = info.tracking_connections.filter(|count| *count > 0);
         Self {
             asked,
             replicas: Replicas::of(info, took),
             connections: info.connections.try_into().unwrap_or(u32::MAX),
             channels: info.own_connections,
+            tracking: tracking.and_then(|count| count.try_into().ok()),
         }
     }
 }

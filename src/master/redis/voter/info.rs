@@ -109,6 +109,8 @@ pub(crate) struct Info {
     pub(super) own_connections: u32,
     /// The connections of all clients, also those of other applications.
     pub(super) connections: u64,
+    /// The connections that have turned on `CLIENT TRACKING`, as those of this library do.
+    pub(super) tracking_connections: Option<u64>,
     pub(super) replicas: u64,
     /// The replicas for which the server shows a line of their own.
     pub(super) replica_lines: Vec<ReplicaLine>,
@@ -406,6 +408,7 @@ impl Info {
             own_connections: own_connections
                 .map_or(0, |count| count.try_into().unwrap_or(u32::MAX)),
             connections: number("connected_clients").unwrap_or_default(),
+            tracking_connections: number("tracking_clients"),
             replicas: number("connected_slaves").unwrap_or_default(),
             replica_lines: (0..)
                 .map_while(|number| fields.get(&*format!("slave{number}")))

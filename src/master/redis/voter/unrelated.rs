@@ -1,7 +1,7 @@
 //! Notices that a fixed address leads to several unrelated servers, by comparing handshakes (S14).
 //!
-//! One change of the server may be a move of the address, which the quarantine makes safe. So the
-//! client goes on checking the address, and only a return to the first server means that it leads to both.
+//! One change of the server may be a move of the address, after which this client has a quarantine.
+//! So the client goes on checking the address, and only a return to the first server means that it leads to both.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -200,12 +200,12 @@ impl Reason {
 
 fn fleet(link: &Link, session: &Session) -> Fleet {
     let count = session.status.count.borrow();
+    // Each connection of this library has a channel and tracks keys, if the server allows that.
+    let channels = Some(count.channels).filter(|_| session.capabilities.can_wake);
+    let tracking = count.tracking.filter(|_| session.capabilities.tracks_keys);
+    let bounds = channels.into_iter().chain(tracking);
     Fleet {
-        // Each connection of this library has a channel, unless the server allows none.
-        connections: match session.capabilities.can_wake {
-            true => count.connections.min(count.channels),
-            false => count.connections,
-        },
+        connections: bounds.fold(count.connections, u32::min),
         jitter: link.master_info.address_check_jitter(),
     }
 }
