@@ -19,6 +19,8 @@ use crate::engine::world::World;
 pub(crate) struct LateWrites {
     /// The master, token and set of each release.
     releases: HashSet<(usize, Vec<u8>, Set)>,
+    /// Each client, with each token for which it has sent a release.
+    releasers: HashSet<(usize, Vec<u8>)>,
     /// The latest write that no release has followed yet, by master and token.
     unreleased: BTreeMap<(usize, Vec<u8>), Write>,
     /// Each client, with each value that a read has shown it.
@@ -43,12 +45,15 @@ impl LateWrites {
         }
     }
 
-    pub(crate) fn has_read(&self, client: usize, value: &[u8]) -> bool {
-        self.seen.contains(&(client, value.to_vec()))
+    /// Whether this client may copy a committed marker: it has read it, or has not taken it back.
+    pub(crate) fn may_copy(&self, client: usize, value: &[u8]) -> bool {
+        let marker = (client, value.to_vec());
+        self.seen.contains(&marker) || !self.releasers.contains(&marker)
     }
 
     pub(crate) fn released(&mut self, master: usize, packet: &Packet, token: &[u8]) {
         self.releases.insert((master, token.to_vec(), packet.set));
+        self.releasers.insert((packet.client, token.to_vec()));
         self.unreleased.remove(&(master, token.to_vec()));
     }
 

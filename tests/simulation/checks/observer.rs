@@ -75,26 +75,38 @@ impl World {
         if let Some(commands) = commands_of_batch(&words, reply) {
             self.saw("a batch was sent");
             for (words, reply) in commands {
-                self.executed(master, client, packet, words, &reply);
+                self.check_command(master, client, packet, &words, &reply);
             }
-            return;
+            return self.log_command(master, client, packet, &without_ledger(words), reply);
         }
         let words = without_ledger(words);
         let words = as_set(&words).unwrap_or(words);
-        if let Some(key) = key(&words) {
+        self.check_command(master, client, packet, &words, reply);
+        self.log_command(master, client, packet, &words, reply);
+    }
+
+    fn check_command(
+        &self,
+        master: usize,
+        client: i64,
+        packet: &Packet,
+        words: &[Vec<u8>],
+        reply: &Reply,
+    ) {
+        if let Some(key) = key(words) {
             let is_extension =
-                matches!(&*words, [_, _, keys, _, _, ttl, _] if keys == b"1" && is_number(ttl));
+                matches!(words, [_, _, keys, _, _, ttl, _] if keys == b"1" && is_number(ttl));
             self.waiters
                 .borrow_mut()
                 .sent(self, master, packet, key, is_extension);
         }
-        self.jobs.borrow_mut().executed(packet, &words);
-        if is_halfway(&words) {
+        self.jobs.borrow_mut().executed(packet, words);
+        if is_halfway(words) {
             self.event(Event::Halfway, packet.client);
         }
-        if !is_caching_request(&words) && !words.get(1).is_some_and(|key| is_helper_key(key)) {
-            let kind = self.observe(master, client, packet, &words, reply);
-            let key = key(&words).unwrap_or_default().to_vec();
+        if !is_caching_request(words) && !words.get(1).is_some_and(|key| is_helper_key(key)) {
+            let kind = self.observe(master, client, packet, words, reply);
+            let key = key(words).unwrap_or_default().to_vec();
             let last = Last {
                 at: now(),
                 key,
@@ -103,8 +115,18 @@ impl World {
             let mut traffic = self.traffic.borrow_mut();
             traffic.last.insert((master, client), last);
         }
+    }
+
+    fn log_command(
+        &self,
+        master: usize,
+        client: i64,
+        packet: &Packet,
+        words: &[Vec<u8>],
+        reply: &Reply,
+    ) {
         let sender = packet.client;
-        let exchange = Exchange(&words, reply);
+        let exchange = Exchange(words, reply);
         let set = packet.set;
         self.tell(format_args!(
             "c{sender} to m{master} #{client} ({set:?}): {exchange}"
@@ -226,7 +248,7 @@ impl World {
     ) {
         let is_copy = is_marker(key)
             && token.ends_with(KEPT)
-            && self.late_writes.borrow().has_read(packet.client, token);
+            && self.late_writes.borrow().may_copy(packet.client, token);
         if !is_copy {
             self.renewed(master, packet, key, token);
         }

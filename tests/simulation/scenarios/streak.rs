@@ -54,9 +54,8 @@ impl Task {
                 sleep(self.dice.millis(0, 600)).await;
             }
             let patience = *self.dice.pick(&[2, 9, 30, 20_000, 20_000, 20_000]);
-            match timeout(ms(patience), self.take_a_turn()).await {
-                Ok(None) => sleep(ms(20)).await,
-                Ok(Some(())) | Err(_) => {}
+            if let Ok(None) = timeout(ms(patience), self.take_a_turn()).await {
+                sleep(ms(20)).await;
             }
         }
     }
