@@ -16,9 +16,6 @@ const IDLE: Duration = ms(10_000);
 /// has hung or the client was frozen. Either can hide a failover (S13).
 pub(super) const HANG: Duration = ms(2_000);
 
-/// The least time between two checks of an address, less the time that a dial may take to arrive.
-const CHECK_INTERVAL: Duration = ms(5_000);
-
 /// How many dials a client may make beyond one a second, and one for each broken connection.
 const BURST: u32 = 20;
 
@@ -63,14 +60,11 @@ impl Network {
     }
 
     /// Whether the client may check the address beside this connection: its server lacks replicas
-    /// (S13), or the address has led to another server (S14).
+    /// (S13), or the address has led to another server (S14). `scenarios/failover/` limits those checks.
     fn is_check_due(&self, id: usize) -> bool {
         let connection = &self.connections[id];
         let (replaced_at, has_moved) = self.new_servers[connection.master];
-        let accepted = &self.paths[connection.client][connection.master].accepted;
-        let last_dial = accepted[connection.set as usize].last();
-        let is_due = last_dial.is_none_or(|(time, _)| now() >= *time + CHECK_INTERVAL);
-        has_moved || connection.dialled_at < replaced_at || connection.lacks_replicas && is_due
+        has_moved || connection.dialled_at < replaced_at || connection.lacks_replicas
     }
 
     pub(crate) fn replace_server(&mut self, master: usize, has_run_elsewhere: bool) {
