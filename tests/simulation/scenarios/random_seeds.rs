@@ -288,8 +288,8 @@ pub(crate) const FAILOVER_SEEDS: Range<u64> = failover::FIRST_SEED..failover::FI
 #[test]
 fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     let failovers = (failover::FIRST_SEED..).take(24);
-    // Only one seed in a hundred drains a leader between two steps.
-    let resting_leaders = [227, 241, 396];
+    // Only one seed in some hundreds drains a leader between two steps.
+    let resting_leaders = [413];
     // An extension, and the read of a job's marker, end just at `min_validity`.
     let little_validity = [5926, 5929];
     // A connection dies in a long stall, and an extension arrives during a shutdown.
