@@ -54,6 +54,9 @@ impl Builder {
         }
         check_prefix_length(&settings.key_prefix)?;
         check_prefix(&settings)?;
+        if let Some((expected, name)) = self.environment_prefix {
+            check_same_prefix(&settings.key_prefix, &expected, name)?;
+        }
         let mut sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
         // The next check compares each master with all others.
         check_count(sources.len())?;
@@ -158,6 +161,19 @@ pub(super) fn check_prefix(settings: &Settings) -> Result<(), ConfigError> {
         }),
         None => Ok(()),
     }
+}
+
+/// Refuses a key prefix that differs from the one which the variable `name` gives to the command.
+fn check_same_prefix(prefix: &[u8], expected: &str, name: &'static str) -> Result<(), ConfigError> {
+    if prefix == expected.as_bytes() {
+        return Ok(());
+    }
+    let prefix = as_text(prefix);
+    let reason = format!(
+        "it gives the key prefix {expected:?}, but the program sets {prefix:?}, and clients with \
+         different prefixes can hold the same lock; give both the same prefix, or remove one"
+    );
+    Err(ConfigError::Variable { name, reason })
 }
 
 /// Refuses an owner label that is empty, or longer than `MAX_LABEL_LEN` bytes.

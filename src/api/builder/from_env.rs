@@ -39,7 +39,8 @@ impl Builder {
     /// As in the command, a `max_ttl` under 10 s also sets the TTL, unless `REDQUORUM_TTL` or the
     /// file sets one. The default [`owner`](Self::owner) is the program's name, and not the host's as
     /// in the command. Options that you set afterwards override the environment, except that further
-    /// masters and accepted risks are added.
+    /// masters and accepted risks are added. If the environment has a key prefix, [`build`](Self::build)
+    /// refuses any other, because the command would then use other keys than this program.
     ///
     /// # Errors
     ///
@@ -53,7 +54,10 @@ impl Builder {
     /// Docker sets for a Service or a link whose name begins with `redquorum`.
     pub fn from_env() -> Result<Self, ConfigError> {
         let overrides = Overrides::from_env();
-        let builder = overrides.config()?.builder();
+        let config = overrides.config()?;
+        let mut builder = config.builder();
+        let source = overrides.origin(Variable::KeyPrefix);
+        builder.environment_prefix = config.key_prefix.map(|prefix| (prefix, source));
         if builder.sources.is_empty() {
             return Err(ConfigError::Variable {
                 name: Variable::Masters.name(),

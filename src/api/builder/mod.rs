@@ -85,6 +85,8 @@ pub struct Builder {
     observer: Observer,
     /// Set if a `Config` has named a risk that does not exist. `build` returns this error.
     unknown_risk: Option<UnknownRisk>,
+    /// The key prefix that `from_env` has found, and the variable that gave it.
+    environment_prefix: Option<(String, &'static str)>,
     /// All other options. Within this value, the fields `quorum`, `drift`, `masters` and
     /// `restart_quarantine` are placeholders until `build` computes them from the fields above.
     settings: Settings,
@@ -103,6 +105,7 @@ impl Builder {
             tls: TlsFiles::default(),
             observer: Observer::default(),
             unknown_risk: None,
+            environment_prefix: None,
             settings: Settings::default(),
         }
     }

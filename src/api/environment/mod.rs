@@ -120,12 +120,16 @@ impl Overrides {
         ))
     }
 
-    /// The error for a setting that can't be used. It names the flag or the variable that has the
-    /// setting, or else the one that names the config file.
-    pub(super) fn blame(&self, variable: Variable, reason: impl ToString) -> ConfigError {
+    /// The flag or the variable that has a setting, or else the one that names the config file.
+    pub(super) fn origin(&self, variable: Variable) -> &'static str {
         let source = self.source(variable).or(self.source(Variable::Config));
+        source.unwrap_or(variable.name())
+    }
+
+    /// The error for a setting that can't be used.
+    pub(super) fn blame(&self, variable: Variable, reason: impl ToString) -> ConfigError {
         ConfigError::Variable {
-            name: source.unwrap_or(variable.name()),
+            name: self.origin(variable),
             reason: reason.to_string(),
         }
     }

@@ -38,6 +38,17 @@ async fn taker() {
     }
 }
 
+/// Sets a key prefix after it has read the environment, as the README's program does.
+#[test]
+#[ignore = "the other tests run it as a program"]
+fn prefixed() {
+    assert!(std::env::var_os(AS_SERVICE).is_some(), "it is not a test");
+    match Builder::from_env().unwrap().key_prefix("lock:").build() {
+        Ok(_) => eprintln!("built"),
+        Err(error) => eprintln!("{error}"),
+    }
+}
+
 pub fn service_command() -> String {
     program_command("service")
 }
@@ -235,5 +246,29 @@ async fn the_wait_comes_from_the_flag_or_else_the_variable_or_else_the_file() {
     ] {
         let script = format!("REDQUORUM_CONFIG={file} REDQUORUM_WAIT={variable} {program}");
         host.run(&script).await.gave(status, "gave up after");
+    }
+}
+
+#[tokio::test]
+async fn a_program_can_not_replace_the_key_prefix_of_the_environment() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let config = host.read("config.toml");
+    host.write("prefixed.toml", format!("key-prefix = 'app:'\n{config}"));
+    let conflict = r#"it gives the key prefix "app:", but the program sets "lock:""#;
+    for (variables, expected) in [
+        ("", "built".to_owned()),
+        ("REDQUORUM_KEY_PREFIX=", "built".to_owned()),
+        ("REDQUORUM_KEY_PREFIX=lock:", "built".to_owned()),
+        (
+            "REDQUORUM_KEY_PREFIX=app:",
+            format!("REDQUORUM_KEY_PREFIX: {conflict}"),
+        ),
+        (
+            "REDQUORUM_CONFIG=prefixed.toml",
+            format!("REDQUORUM_CONFIG: {conflict}"),
+        ),
+    ] {
+        let script = format!("{variables} {}", program_command("prefixed"));
+        host.run(&script).await.gave(0, &expected);
     }
 }
