@@ -11,6 +11,7 @@ mod membership;
 mod once;
 mod release;
 mod repair;
+mod streak;
 mod tickets;
 mod turns;
 mod view;
