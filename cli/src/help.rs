@@ -166,7 +166,7 @@ JSON fields:
   another library, its value may be private, so the command prints that value only in this field.
 
   `since` is when the holder acquired the lock, in UTC by its own clock. `host`, `pid` and `since`
-  are null if the key lacks them, as for a detached lock or some locks of older clients.
+  are null if the key lacks them, as for a detached lock.
 
   `last_success` and `last_failure` are null unless the masters remember such a run. Each has
   `owner`, `host`, `pid` and `since` as a holder does, `run`, `period_start` and `period_seconds`

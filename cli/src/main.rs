@@ -131,8 +131,8 @@ enum Command {
     /// Samples the locks as `list` does, and shows for how long each has had the same holder and
     /// how often that changed. The key q quits. In a pipe, it prints each sample as plain lines.
     ///
-    /// A holder is shown by its label, or if an older client has none, by a random id such as
-    /// #3fa1c09b77e2. Of several holders, the oldest is shown.
+    /// A holder is shown by its label, or if it has none, by a random id such as #3fa1c09b77e2. Of
+    /// several holders, the oldest is shown.
     #[command(after_long_help = help::TOP)]
     Top(top::Top),
     /// Print a shell completion script.

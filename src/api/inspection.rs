@@ -34,7 +34,7 @@ pub enum Inspection {
 #[non_exhaustive]
 pub struct Holder {
     /// The holder's [label](crate::Builder::owner), by default its program's name. `None` for
-    /// another library's lock, a detached lock, or an older client that has set no label.
+    /// another library's lock, a detached lock, or any other token without a label.
     pub owner: Option<String>,
     /// The value of the lock's key on the masters, which is the [token of the holder's
     /// guard](crate::Guard::token). Don't display a [foreign](Self::is_foreign) value, which may be
@@ -87,8 +87,8 @@ impl Holder {
 
     /// Whether [`token`](Self::token) is *foreign*, which means that another library or an
     /// application may have written it. Three kinds of value can't be told apart, and all count as
-    /// foreign: another library's lock, a token from this library's first release, and an
-    /// application's short string with an expiry.
+    /// foreign: another library's lock, a token that is only a UUID, and an application's short
+    /// string with an expiry.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }

@@ -4,8 +4,8 @@
 //!
 //! To tell its own keys from an application's (S21), the library checks a read lock's expiry and
 //! its first and last member, a queue's first member, and a counter's fields. A bare UUID with an
-//! expiry may be a token in the first format, or an application's session id. So `list` and `unlock`
-//! take it for a lock only if two masters have the same one.
+//! expiry may be a token, or an application's session id. So `list` and `unlock` take it for a lock
+//! only if two masters have the same one.
 //!
 //! A ticket whose UUID has version 4 does not state its TTL or its number of copies, so only the
 //! quarantine protects it after a restart.

@@ -13,8 +13,8 @@ use crate::runtime::random;
 const MAX_TTL_MILLIS: u64 = (1 << 40) - 1;
 
 /// A ticket's UUID. A version 8 UUID starts with the ticket's TTL (40 bits of milliseconds) and the
-/// number of masters that were sent the ticket (8 bits), and has 74 random bits. Older clients
-/// write version 4, and treat both versions as opaque.
+/// number of masters that were sent the ticket (8 bits), and has 74 random bits. A version 4 UUID
+/// is a valid id too, and states neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TicketId(pub(crate) Uuid);
 

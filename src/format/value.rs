@@ -100,8 +100,7 @@ impl<'a> Value<'a> {
         Value::parse(text).is_none_or(|value| value.is_bare_uuid())
     }
 
-    /// Whether it is a bare UUID. The first release used those as tokens, but applications store
-    /// them too.
+    /// Whether it is a bare UUID. That is a valid token, but applications store UUIDs too.
     pub(crate) fn is_bare_uuid(&self) -> bool {
         self.client_name.is_none() && self.state == ValueState::Held
     }

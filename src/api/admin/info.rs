@@ -48,7 +48,7 @@ pub struct HolderInfo {
     /// The holder's [label](crate::Builder::owner), if any. Escape the label before printing.
     pub owner: Option<String>,
     /// Which process holds the lock, and since when. `None` if the lock's value does not state
-    /// that, as for a detached lock or some locks of older clients.
+    /// that, as for a detached lock.
     pub origin: Option<Origin>,
     /// How the run has ended, if this is the [marker](crate::Redlock::markers) of a run. `None` if
     /// the run is still going on, if it ended without a result, as in a crash or a panic, or if the
@@ -68,9 +68,8 @@ pub struct HolderInfo {
 }
 
 impl HolderInfo {
-    /// Whether the token may be an application's data, because it is a UUID and nothing else. This
-    /// library's first release wrote such tokens, but applications store UUIDs too. Don't display a
-    /// foreign token.
+    /// Whether the token may be an application's data, because it is a UUID and nothing else. That
+    /// is a valid token, but applications store UUIDs too. Don't display a foreign token.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }

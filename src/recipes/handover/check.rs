@@ -121,9 +121,9 @@ impl TicketCheck<'_> {
         }
         match self.ticket.ttl_and_copies() {
             Some((ttl, written)) => self.verify_unused(replies, ttl, written).await,
-            // The ticket has the first format, which does not record how many
-            // masters got it. `verify_unused` needs that number. So the only protection against a
-            // second resume is that a restarted master may not vote during its quarantine.
+            // The ticket's UUID has version 4, and so does not record how many masters got it.
+            // `verify_unused` needs that number. So the only protection against a second resume is
+            // that a restarted master may not vote during its quarantine.
             None => Ok(()),
         }
     }
