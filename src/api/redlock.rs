@@ -58,12 +58,12 @@ use crate::settings::timing::SECOND_LOOK_AFTER;
 /// | a waiting task adds | 60 | | 420 |
 ///
 /// - Acquiring and releasing a free lock takes 2 commands, or 4 with those inside scripts. On a
-///   server that can evict, that is about 12, and each connection sends another 24 a minute.
+///   server that can [evict keys](crate::guide::operations#eviction), the ledger adds more.
 /// - All tasks of a process that wait for one lock send each master one command a second in total.
 ///   Behind another library's holder, the first waiting process sends up to six.
 /// - A cycle with a fencing token takes 12 commands, counting those inside scripts.
-/// - An idle process sends 168 commands a minute to each node of a cluster. Behind Sentinel, it
-///   sends 48 to the primary, and about 180 to each sentinel.
+/// - If a master can fail over, the client confirms each second that its server is still the
+///   primary. Behind Sentinel, it asks the sentinels.
 /// - Each candidate in an election keeps asking, so let only a few processes stand for leader.
 ///   `Election::watch` keeps asking too, while `Election::leader` asks once.
 /// - In a master's memory, a lock takes about 300 bytes, a job's marker 210, and a counter for

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use crate::core::helper_key;
 
-/// The most permits of a semaphore. A client that finds one taken reads all of them, which takes
-/// the server 1 ms at this size.
+/// The most permits of a semaphore. A client that finds one taken reads all of them.
 pub(crate) const MAX_PERMITS: usize = 1_024;
 
 const SEMAPHORE_SUFFIX: &[u8] = b"any";

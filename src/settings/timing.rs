@@ -128,8 +128,7 @@ pub(crate) const LONGEST_RECONNECT_DELAY: Duration = ms(500);
 pub(crate) const STABLE_CONNECTION: Duration = secs(1);
 
 /// How often `INFO` is polled. A restart breaks the connection, but a promotion doesn't, nor does a
-/// restart behind a protocol proxy. `INFO` takes a server 41 µs, as much as seven locks: 0.8 % of a
-/// core for a thousand clients.
+/// restart behind a protocol proxy.
 pub(crate) const INFO_POLL_INTERVAL: Duration = secs(5);
 
 /// The least pause between two scripts that remove expired copies from the ledger. One client then

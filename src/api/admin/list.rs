@@ -135,9 +135,9 @@ impl Redlock {
     /// ```
     ///
     /// A failed run of an [`until_success`](crate::Once::until_success) job has no marker, but a
-    /// record of about 250 bytes that lasts as long. It also counts a section that has panicked,
-    /// was dropped or has lost its lock. The record is only a report: a full cache can evict it,
-    /// and a process that is killed or can't reach the masters leaves none.
+    /// small record that lasts as long. It also counts a section that has panicked, was dropped or
+    /// has lost its lock. The record is only a report: a full cache can evict it, and a process
+    /// that is killed or can't reach the masters leaves none.
     ///
     /// # Errors
     ///

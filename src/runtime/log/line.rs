@@ -9,7 +9,7 @@ use super::{Statement, writer};
 use crate::runtime::ending;
 use crate::runtime::outbox::runs_without_panic;
 
-/// The most lines that may wait for the subscriber. A full queue takes up to about 15 MB.
+/// The most lines that may wait for the subscriber.
 const CAPACITY: usize = 1 << 15;
 
 /// `DEBUG` and `TRACE` lines leave a quarter of the queue free, so that warnings still fit.

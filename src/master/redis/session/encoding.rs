@@ -1,6 +1,5 @@
 //! Encodes queued commands for the wire. The encoding depends only on the commands and the
-//! [`EncodingOptions`], so masters share one encoding. With 64 tasks on one thread and five
-//! masters, the sharing saves a third of the allocations and 6 % of the CPU time.
+//! [`EncodingOptions`], so masters share one encoding.
 
 use std::borrow::Cow;
 use std::ptr;
@@ -51,7 +50,7 @@ impl EncodingOptions {
         {
             return Cow::Owned(protocol::set_if_free(command, ttl));
         }
-        // Prefer the native release: on Valkey 9 it takes 0.6 µs, and the script takes 4.2 µs.
+        // Prefer the native release, which costs the server less than a script.
         let is_plain_release = command.action == Action::Release && command.server.ledger.is_none();
         let is_wanted = !self.capabilities.runs_scripts() || is_plain_release;
         let native_compare = self.capabilities.native_compare.filter(|_| is_wanted);
