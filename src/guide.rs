@@ -29,7 +29,7 @@ pages! {
         concat!("<div>\n", include_str!("../docs/throughput.svg"), "</div>");
     changelog, "CHANGELOG.md", "What this release changes, and how to upgrade.";
     cli, "docs/cli.md", "The `redquorum` command, which runs programs under locks.";
-    fencing, "docs/fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
+    fencing, "docs/fencing.md", "Tokens with which a store rejects the late writes of former holders.";
     jobs, "docs/jobs.md", "Recipes: a checkout, a scheduled job, and a worker with a leader.";
     migrating, "docs/migrating.md", "Porting a hand-written `SET NX` or rslock, and rolling the port out.";
     monitoring, "docs/monitoring.md", "Alerts, metrics and logs.";
@@ -82,7 +82,7 @@ pages! {
 ///
 /// # `guarded_put.rs`
 ///
-/// A resource behind HTTP:
+/// A store behind HTTP:
 ///
 /// ```ignore
 #[doc = include_str!("../docs/samples/guarded_put.rs")]

@@ -36,7 +36,7 @@
 //! | acquire a lock in one place, and release it by name in another | [`NamedLocks`] |
 //! | learn that a lock is lost | [`Guard::lost`], [`LossReason`] |
 //! | let a lock expire, or limit how long it is held | [`Request::ttl`], [`Request::max_hold`], [`Request::heartbeat`] |
-//! | let a resource reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |
+//! | let a store reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |
 //! | serve waiting requests in order of arrival | [`Request::fair`] |
 //! | share a lock: many readers or one writer | [`Request::shared`] |
 //! | limit the number of holders: a semaphore | [`Request::one_of`], [`Permit`]; [`Request::some_of`], [`Permits`] |

@@ -33,7 +33,7 @@ use crate::runtime::log;
 /// The library extends the lock until the guard is released or dropped, so a guard that is leaked
 /// holds it until the process ends. If the request has a [`ttl`](crate::Request::ttl), the lock
 /// expires instead, unless you extend it or the request also has
-/// [`auto_extend`](crate::Request::auto_extend).
+/// [`auto_extend`](crate::Request::auto_extend) or a [`heartbeat`](crate::Request::heartbeat).
 ///
 /// A guard does not stop your code if the lock is lost. Call [`reserve`](Self::reserve) before each
 /// step that matters, or wait for [`lost`](Self::lost).
@@ -127,7 +127,7 @@ impl Guard {
     /// the time on each lease. [`release`](Self::release) frees the lock at once, and so does a section
     /// that returns.
     ///
-    /// A write can still be delayed on its way to the resource. If a late write would do harm, make
+    /// A write can still be delayed on its way to your store. If a late write would do harm, make
     /// the write idempotent, or use a [fencing token](crate::Request::fenced).
     ///
     /// If enough time is left, the call returns at once and sends nothing. Otherwise the lock is
@@ -261,7 +261,9 @@ impl Guard {
     /// The lock is also lost if its key is deleted, expires or is overwritten on so many masters
     /// that no quorum has the key. Once this future has been polled, such a loss is reported within
     /// a few round trips. For a read lock, and on masters that can't report such changes (see
-    /// [permissions](crate::guide::servers#permissions)), the loss is detected at the next extension.
+    /// [permissions](crate::guide::servers#permissions)), the loss is detected at the next
+    /// extension. On a server that can [evict keys](crate::guide::operations#eviction), a deleted
+    /// key counts as evicted, and the ledger's copy keeps the lock held.
     ///
     /// If this guard is released or dropped before any loss is noticed, the reason is
     /// [`LossReason::Released`].

@@ -21,8 +21,9 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     /// Whether this kind's `acquire` decides for itself when to give up during a
     /// [drain](crate::Redlock::drain).
     ///
-    /// If false, the request is cancelled as soon as a drain begins. If true, `acquire` must watch
-    /// for the drain, and is cancelled only near the drain's time limit, or by a shutdown.
+    /// If false, the request is cancelled as soon as a drain begins, unless a section awaits it. If
+    /// true, `acquire` must watch for the drain, and is cancelled only near the drain's time limit,
+    /// or by a shutdown.
     ///
     /// [`Resume`](crate::Resume) needs this. It takes over a lock from another process by means of
     /// a *ticket*, which works only once. A cancellation in the middle of that would use the ticket
@@ -181,9 +182,10 @@ impl FencedGuard {
     /// this resource by any client. Don't read the token as a time or a count. Tokens stay below
     /// 2^53, so they are exact in JSON and Lua.
     ///
-    /// Send the token with each write, and with each read that a write depends on. The protected
-    /// resource must refuse a write whose token is lower than the highest token seen so far. Then a
-    /// holder that was paused beyond its lease can't overwrite what a later holder wrote.
+    /// Send the token with each write, and with each read that a write depends on. The store that
+    /// the lock protects must refuse a write whose token is lower than the highest token seen so
+    /// far. Then a holder that was paused beyond its lease can't overwrite what a later holder
+    /// wrote.
     pub fn fencing_token(&self) -> u64 {
         self.fence
     }

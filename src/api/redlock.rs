@@ -60,14 +60,16 @@ use crate::settings::timing::SECOND_LOOK_AFTER;
 /// - Acquiring and releasing a free lock takes 2 commands, or 4 with those inside scripts. On a
 ///   server that can [evict keys](crate::guide::operations#eviction), the ledger adds more.
 /// - All tasks of a process that wait for one lock send each master one command a second in total.
-///   Behind another library's holder, the first waiting process sends up to six.
+///   Another library's release wakes nobody. So behind such a holder, the first waiting process
+///   polls and watches the key several times a second, and tries after each change.
+/// - A waiter is woken by a pub/sub message, which a cluster forwards to all its nodes.
 /// - A cycle with a fencing token takes 12 commands, counting those inside scripts.
 /// - If a master can fail over, the client confirms each second that its server is still the
 ///   primary. Behind Sentinel, it asks the sentinels.
 /// - Each candidate in an election keeps asking, so let only a few processes stand for leader.
 ///   `Election::watch` keeps asking too, while `Election::leader` asks once.
 /// - In a master's memory, a lock takes about 300 bytes, a job's marker 210, and a counter for
-///   fencing tokens 200.
+///   fencing tokens 200. On a server that can evict keys, [a marker takes more](Request::once).
 ///
 /// | one master without replicas | commands sent | with those inside scripts |
 /// |---|---|---|

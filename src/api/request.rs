@@ -29,7 +29,7 @@ use crate::settings::{Retry, Wait};
 /// | variant of [`LockError`] | when |
 /// |---|---|
 /// | `Taken` | another client holds the lock, and the request has `fail_if_busy`, does not wait or has no attempt left |
-/// | `NoQuorum` | too few masters can vote, and one of these is true: the request does not wait or has no attempt left; the masters are in quarantine until after the wait; the outage has lasted for [`max_outage`](Self::max_outage); [waiting can't help](LockError::is_permanent) |
+/// | `NoQuorum` | too few masters can vote, and one of these is true: the request does not wait or has no attempt left; the masters' pause after a restart or failover outlasts the wait; the outage has lasted for [`max_outage`](Self::max_outage); [waiting can't help](LockError::is_permanent) |
 /// | `ValidityUsedUp` | the masters took so long that no more than `min_validity` (by default zero) is left of the lease, and the request does not wait or has no attempt left |
 /// | `WaitedTooLong` | the wait is over. The [cause](LockError::cause) is the last attempt's error. If the wait ended before the masters answered the last attempt, and the lock was busy until then, the cause is `Taken` |
 /// | `TicketGone` | the ticket to [resume](crate::Redlock::resume) has expired, was already used, or is for other masters |
@@ -263,8 +263,8 @@ impl Request<Fenced> {
 
 impl<K: Fenceable> Request<K> {
     /// Requests a lock with a [fencing token](crate::FencedGuard::fencing_token): a number that is
-    /// greater for each later holder. With the token, the protected resource can refuse the late
-    /// write of a former holder.
+    /// greater for each later holder. With the token, the store that the lock protects can refuse
+    /// the late write of a former holder.
     ///
     /// ```no_run
     /// # async fn read_stock(_token: u64) -> anyhow::Result<u64> { Ok(1) }
@@ -281,7 +281,7 @@ impl<K: Fenceable> Request<K> {
     /// # }
     /// ```
     ///
-    /// The manual says [what the protected resource must do](crate::guide::fencing).
+    /// The manual says [what the store must do](crate::guide::fencing).
     ///
     /// Each master counts the acquisitions of the resource, in the command that acquires the lock.
     /// The request takes one round trip if the counters of a quorum agree, as they do on healthy
@@ -289,7 +289,7 @@ impl<K: Fenceable> Request<K> {
     /// which lives for [`counter_life`](crate::Builder::counter_life) after the last use. A counter
     /// that is lost or rolled back continues from a value that is derived from the server's clock.
     ///
-    /// All clients that write to the resource must use `fenced`, because the masters don't count
+    /// All clients that write under the lock must use `fenced`, because the masters don't count
     /// other acquisitions.
     ///
     /// With [several resources](crate::Redlock::lock_all), each resource has [its own fencing
@@ -356,11 +356,11 @@ impl<K: Kind> Request<K> {
     /// [wait](Self::wait) for a lock that another client holds. By default there is no such limit,
     /// and an outage may use up the whole wait.
     ///
-    /// In an outage, too many masters are unreachable, don't answer, refuse writes, or are in
-    /// quarantine. The outage lasts from the start of an attempt that finds no quorum until an
-    /// attempt finds a quorum. A recovery between two attempts goes unnoticed, so outages less than
-    /// 2 s apart may count as one. If a quarantine will outlast the limit, the request fails at
-    /// once.
+    /// In an outage, too many masters are unreachable, don't answer, refuse writes, or are in their
+    /// [pause](crate::guide::operations#restart-quarantine) after a restart or failover. The outage
+    /// lasts from the start of an attempt that finds no quorum until an attempt finds a quorum. A
+    /// recovery between two attempts goes unnoticed, so outages less than 2 s apart may count as
+    /// one. If a pause will outlast the limit, the request fails at once.
     ///
     /// Any duration is allowed. Even with zero, an attempt waits for slow masters within the long
     /// [master timeout](crate::Builder::master_timeout), 1 s by default, and is repeated once if
@@ -371,22 +371,10 @@ impl<K: Kind> Request<K> {
     /// to notice the outage. While any request with a `max_outage` waits for a lock, the process
     /// makes one extra attempt a second on that lock, to notice outages.
     ///
-    /// **If you then work without the lock, another client may hold the lock at the same time**,
-    /// because other clients may still reach the masters.
-    ///
-    /// ```
-    /// use std::time::Duration;
-    /// use redquorum::{Guard, LockError, Redlock};
-    ///
-    /// /// Returns `None` if the caller is to rebuild the cache without the lock.
-    /// async fn lock_cache(redlock: &Redlock) -> Result<Option<Guard>, LockError> {
-    ///     match redlock.lock("cache").max_outage(Duration::from_millis(200)).await {
-    ///         Ok(guard) => Ok(Some(guard)),
-    ///         Err(error) if matches!(error.cause(), LockError::NoQuorum { .. }) => Ok(None),
-    ///         Err(error) => Err(error),
-    ///     }
-    /// }
-    /// ```
+    /// **Don't do the work without the lock after this error.** Other clients may still reach the
+    /// masters, and hold the lock. Nor does the error show that the masters are down: with a short
+    /// limit, it comes whenever a restart or failover pauses too many of them, even with
+    /// [`max_pause`](crate::Builder::max_pause).
     pub fn max_outage(mut self, longest: Duration) -> Self {
         self.options.max_outage = Some(longest);
         self

@@ -101,15 +101,15 @@ impl ForecastSettings {
         Duration::from_secs(kept)
     }
 
-    /// For how long a new server grants nothing (S13).
-    fn quarantine_length(self, overlap: Duration) -> Duration {
+    /// For how long a new server grants nothing: the overlap and the quarantine (S13).
+    fn pause_length(self, overlap: Duration) -> Duration {
         let quarantine = self.quarantine.with_overlap(overlap);
         let now = Moment::default();
         quarantine.remaining(self.terms.ttl(), Age::since(now), now)
     }
 
     fn describe_pause(self, overlap: Duration) -> String {
-        let pause = self.quarantine_length(overlap);
+        let pause = self.pause_length(overlap);
         let advice = match self.wait {
             Wait::For(wait) if wait <= pause => ", so raise `wait`",
             _ => "",
@@ -126,8 +126,7 @@ impl ForecastSettings {
     pub(super) fn proxy_warning(self, master: &MasterState) -> Option<String> {
         let setup = master.known_setup()?;
         let overlaps = setup.overlaps?;
-        let is_limited =
-            self.quarantine.max_pause() == Some(self.quarantine_length(overlaps.planned));
+        let is_limited = self.quarantine.max_pause() == Some(self.pause_length(overlaps.planned));
         (is_limited && master.server.is_none() && !setup.hides_replicas).then(|| {
             format!(
                 "{}: with `max_pause`, locks get two holders if the address still leads to the old \
@@ -198,15 +197,13 @@ impl MasterStates {
         if self.tolerance() > Some(0) {
             // After a long outage, holders can't reclaim their locks on the restarted server. It
             // then counts towards no quorum until its quarantine is over.
-            let pause = self
-                .settings
-                .quarantine_length(self.longest_overlap(overlap));
+            let pause = self.settings.pause_length(self.longest_overlap(overlap));
             let mut detail = format!(
                 "the other masters are a quorum; restart the next server only when this one votes again, about {pause:?} after it is back"
             );
             let forced = self
                 .settings
-                .quarantine_length(self.longest_overlap(|overlaps| overlaps.forced));
+                .pause_length(self.longest_overlap(|overlaps| overlaps.forced));
             if forced > pause && self.find_master(|setup| setup.replicas > 0).is_some() {
                 detail += &format!(", or {forced:?} if a replica has taken over");
             }

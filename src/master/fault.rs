@@ -54,8 +54,10 @@ pub enum Fault {
     /// before. The master was not asked for a lock, or its yes to an extension did not count.
     #[error("in quarantine for {}", describe_quarantine_left(*remaining))]
     Quarantined {
-        /// How long the master still has no vote on a lock with this TTL. While the client expects
-        /// proof that a failover lost no writes, a request is told 50 ms at most.
+        /// How long the master still has no vote on a lock with this TTL. That is the rest of its
+        /// whole [pause](crate::guide::operations#failover), which after a failover is longer than
+        /// the quarantine alone. While the client expects proof that a failover lost no writes, a
+        /// request is told 50 ms at most.
         remaining: Duration,
     },
     /// The master was not asked, because its server is a replica.

@@ -73,12 +73,12 @@ impl Guard {
     /// hold](crate::Request::min_hold). The [handles](Self::lease) of this guard then report
     /// [`LossReason::Released`].
     ///
-    /// After a restart or failover, a master is in [quarantine](crate::Builder::restart_quarantine)
-    /// for a while, and can't take part in a resume. So choose a `ttl` that is longer than the
-    /// quarantine, or the ticket may expire before it can be resumed. A long `ttl` does not
-    /// lengthen the quarantine.
+    /// After a restart or failover, a master has a
+    /// [pause](crate::guide::operations#restart-quarantine), in which it can't take part in a
+    /// resume. So choose a `ttl` that is longer than the pause, or the ticket may expire before it
+    /// can be resumed. A long `ttl` does not lengthen the pause.
     ///
-    /// A ticket that outlasts the quarantine can be resumed twice in one case: *all* masters that
+    /// A ticket that outlasts the pause can be resumed twice in one case: *all* masters that
     /// executed the first resume go back to older data that still has the ticket, for example by
     /// restarting from a snapshot. No client can tell that from a restart that lost nothing. Even
     /// then, the lock never has two holders at once.
