@@ -80,16 +80,17 @@ pub struct Settings {
     /// Let a master vote at most this long after a restart or failover. A holder that takes longer
     /// to reach it may then share its lock. [env: REDQUORUM_MAX_PAUSE]
     #[arg(long, global = true, value_name = "DURATION", value_parser = checked_by(limit))]
+    #[arg(help_heading = "Safety")]
     max_pause: Option<OsString>,
     /// Let masters vote right after they start. For tests only: a restart can then give a lock two
     /// holders.
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = "Safety")]
     no_quarantine: bool,
     /// Comma-separated risks that `run` should neither refuse nor warn of, and `status --strict` should
     /// not fail on. Both print the name of each risk that they find. `status` still shows the warning.
     /// `redquorum help status` explains the risks. [env: REDQUORUM_ACCEPT_RISK]
     #[arg(long, global = true, value_name = "RISKS", value_parser = checked_by(risks))]
-    #[arg(help_heading = "Output")]
+    #[arg(help_heading = "Safety")]
     accept_risk: Vec<OsString>,
     #[arg(skip)]
     accepted_in_effect: OnceLock<AcceptedRisks>,
