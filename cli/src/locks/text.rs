@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use redquorum::marker::period_of;
 use redquorum::overview::is_marker;
 use redquorum::{HolderInfo, HolderState, LockInfo, LockKind, MasterStates, Origin};
 
-use super::markers::{is_committed_marker, period, run_state};
-use super::time::{age, since, time};
+use super::markers::{is_committed_marker, run_state};
+use super::time::{age, date, since, time};
 use crate::name::Name;
 use crate::once::label::untagged;
 use crate::settings::Settings;
@@ -122,11 +123,12 @@ pub fn describe_run(marker: &LockInfo, holder: &HolderInfo) -> String {
     }
 }
 
-/// The period of a periodic marker, as in `the 1h from 2027-01-05T03:00:00Z`.
+/// The period of a periodic marker, as in
+/// `the period from 2027-01-05T03:00:00Z to 2027-01-05T04:00:00Z`.
 pub fn describe_period(marker: &[u8]) -> Option<String> {
-    let (length, start) = period(marker)?;
-    let length = humantime::format_duration(length);
-    Some(format!("the {length} from {start}"))
+    let (length, start) = period_of(marker)?;
+    let (start, end) = (date(start)?, date(start.saturating_add(length))?);
+    Some(format!("the period from {start} to {end}"))
 }
 
 /// A holder's process, as in `pid 4711 on web-1`.

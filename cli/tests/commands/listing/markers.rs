@@ -54,7 +54,8 @@ async fn a_period_is_shown_as_a_date() {
     store_markers(&fleet, "{job}:once:86400000:1799107200000", 1).await;
     for command in ["who job", "list --markers"] {
         let ran = host.run(&format!("redquorum {command}")).await;
-        ran.gave(0, "started in the 1day from 2027-01-05T00:00:00Z");
+        let period = "the period from 2027-01-05T00:00:00Z to 2027-01-06T00:00:00Z";
+        ran.gave(0, &format!("started in {period}"));
     }
     let marker = &host.run("redquorum list --json").await.json()["locks"][0];
     assert_eq!(marker["period_start"], "2027-01-05T00:00:00Z");
