@@ -183,13 +183,13 @@ impl Arguments {
                 status::show(flags, &observer(&config)?, settings, output).await
             }),
             Command::Who(who) => {
-                self.judge_locks(async { who.run(&self.observer()?, settings, output).await })
+                self.judge_locks(async { who.run(self.context(&self.observer()?)).await })
             }
             Command::List(list) => {
-                self.judge_locks(async { list.run(&self.observer()?, settings, output).await })
+                self.judge_locks(async { list.run(self.context(&self.observer()?)).await })
             }
             Command::Unlock(unlock) => {
-                self.judge_locks(async { unlock.run(&self.client()?, settings, output).await })
+                self.judge_locks(async { unlock.run(self.context(&self.client()?)).await })
             }
             Command::Top(top) => self.judge_locks(top.run(settings, output)),
             Command::Completions { shell } => {
@@ -216,6 +216,14 @@ impl Arguments {
         let status = block_on(command)?;
         events::warn_of_other_keys(&self.settings.accepted_risks(), self.output);
         Ok(status)
+    }
+
+    fn context<'a>(&'a self, redlock: &'a Redlock) -> locks::Context<'a> {
+        locks::Context {
+            redlock,
+            settings: &self.settings,
+            output: self.output,
+        }
     }
 
     fn client(&self) -> Result<Redlock, Exit> {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use clap::Args;
 use redquorum::overview::{JobMarkers, Markers, Overview, is_marker};
-use redquorum::{AdminError, LockInfo, LockKind, Redlock};
+use redquorum::{AdminError, LockInfo, LockKind};
 use serde_json::json;
 
 use super::json::lock_json;
@@ -13,10 +13,9 @@ use super::missing::{missing_json, report_missing};
 use super::progress::ProgressLine;
 use super::text::{describe_run, holder_names, label, process};
 use super::time::{age, time};
-use super::{refuse_cluster_nodes, time_left};
+use super::{Context, refuse_cluster_nodes, time_left};
 use crate::exit::Exit;
 use crate::name::Name;
-use crate::output::Output;
 use crate::settings::Settings;
 use crate::table::{self, Column, WIDEST_PADDING};
 
@@ -33,14 +32,9 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(
-        &self,
-        redlock: &Redlock,
-        settings: &Settings,
-        output: Output,
-    ) -> Result<u8, Exit> {
-        redlock.check_name(self.prefix())?;
-        let (overview, masters) = tokio::join!(self.read(redlock, output), redlock.masters());
+    pub async fn run(&self, context: Context<'_>) -> Result<u8, Exit> {
+        context.redlock.check_name(self.prefix())?;
+        let (overview, masters) = tokio::join!(self.read(context), context.redlock.masters());
         refuse_cluster_nodes(&masters)?;
         let Overview {
             locks,
@@ -49,10 +43,10 @@ impl List {
             ..
         } = overview?;
         let is_empty = locks.is_empty() && jobs.is_empty();
-        let mut json = json!({ "key_prefix": settings.prefix_in_effect() });
+        let mut json = json!({ "key_prefix": context.settings.prefix_in_effect() });
         let mut lines = Vec::new();
         // The output can be large, so build only the JSON or only the text.
-        if output.json {
+        if context.output.json {
             json["locks"] = locks.iter().map(lock_json).collect();
             json["missing_masters"] = missing_json(&missing);
         } else {
@@ -69,22 +63,26 @@ impl List {
             lines.extend(table(heading, locks.iter().map(lock_row)));
             lines.extend(job_table(jobs));
         }
-        output.result(json, lines)?;
-        report_missing(&missing, output);
+        context.output.result(json, lines)?;
+        report_missing(&missing, context.output);
         if is_empty {
-            output.notice(self.describe_search(settings));
+            context
+                .output
+                .notice(self.describe_search(context.settings));
         }
         Ok(0)
     }
 
-    async fn read(&self, redlock: &Redlock, output: Output) -> Result<Overview, AdminError> {
-        let markers = if self.markers || output.json {
+    async fn read(&self, context: Context<'_>) -> Result<Overview, AdminError> {
+        let markers = if self.markers || context.output.json {
             Markers::Listed
         } else {
             Markers::Counted
         };
-        let line = ProgressLine::new(output);
-        let overview = redlock.overview(self.prefix(), markers, |progress| line.show(progress));
+        let line = ProgressLine::new(context.output);
+        let overview = context
+            .redlock
+            .overview(self.prefix(), markers, |progress| line.show(progress));
         overview.await
     }
 

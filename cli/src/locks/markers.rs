@@ -3,43 +3,42 @@
 use std::time::Duration;
 
 use redquorum::overview::{Overview, is_marker};
-use redquorum::{
-    AdminError, HolderInfo, HolderState, LastRuns, LockInfo, Redlock, RunResult, marker,
-};
+use redquorum::{AdminError, HolderInfo, HolderState, LastRuns, LockInfo, RunResult, marker};
 use serde_json::Value;
 
+use super::Context;
 use super::json::lock_json;
 use super::missing::{missing_json, report_missing};
 use super::progress::ProgressLine;
 use super::time::date;
 use crate::name::Name;
 use crate::once::label::is_tagged;
-use crate::output::Output;
 
 /// Finds a job's markers and last runs, and adds the markers to `json`. The search scans the whole
 /// database, which can take many seconds. A failure is printed as a notice, and need not end the
 /// command, because the permission `+scan` is optional.
 pub async fn find_markers(
-    redlock: &Redlock,
     job: &Name,
     json: &mut Value,
-    output: Output,
+    context: Context<'_>,
 ) -> Result<(Vec<LockInfo>, LastRuns), AdminError> {
-    let line = ProgressLine::new(output);
-    let search = redlock.markers_with_progress(job.as_bytes(), |progress| line.show(progress));
+    let line = ProgressLine::new(context.output);
+    let search = context
+        .redlock
+        .markers_with_progress(job.as_bytes(), |progress| line.show(progress));
     let found = search.await;
     drop(line);
     match found {
         Ok((Overview { locks, missing, .. }, last_runs)) => {
-            if output.json {
+            if context.output.json {
                 json["markers"] = locks.iter().map(lock_json).collect();
                 json["missing_masters"] = missing_json(&missing);
             }
-            report_missing(&missing, output);
+            report_missing(&missing, context.output);
             Ok((locks, last_runs))
         }
         Err(error) => {
-            output.notice(format!(
+            context.output.notice(format!(
                 "can't look for the markers of runs, which needs a quorum and the permission \
                  +scan: {error}"
             ));

@@ -14,7 +14,7 @@ mod who;
 
 use std::time::Duration;
 
-use redquorum::{HolderInfo, LockInfo};
+use redquorum::{HolderInfo, LockInfo, Redlock};
 
 pub use self::cluster::refuse_cluster_nodes;
 pub use self::list::List;
@@ -23,6 +23,16 @@ pub use self::text::{FOREIGN, holder_names, master_faults, process, short_id};
 pub use self::time::age;
 pub use self::unlock::Unlock;
 pub use self::who::Who;
+use crate::output::Output;
+use crate::settings::Settings;
+
+/// What each of these subcommands works with, beside its own flags.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    pub redlock: &'a Redlock,
+    pub settings: &'a Settings,
+    pub output: Output,
+}
 
 fn holders(locks: &[LockInfo]) -> impl Iterator<Item = &HolderInfo> {
     locks.iter().flat_map(|lock| &lock.holders)

@@ -4,9 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use clap::Args;
-use redquorum::{
-    AdminError, Fault, Holder, HolderState, Inspection, LockInfo, MasterStates, Redlock,
-};
+use redquorum::{AdminError, Fault, Holder, HolderState, Inspection, LockInfo, MasterStates};
 use serde_json::Value;
 
 use super::json::{holder_json, inspected_json, name_json};
@@ -14,13 +12,13 @@ use super::last_runs::{self, check_success, run_json};
 use super::markers::{find_markers, ran_by};
 use super::text::{FOREIGN, describe, master_faults, name_and_key};
 use super::time::time;
-use super::{holders, refuse_cluster_nodes, time_left};
+use super::{Context, holders, refuse_cluster_nodes, time_left};
 use crate::exit::Exit;
 use crate::name::Name;
 use crate::once::label::untagged;
-use crate::output::{Output, json_line, print, print_lines};
+use crate::output::{json_line, print, print_lines};
 use crate::quote::quote_name;
-use crate::settings::{Settings, duration};
+use crate::settings::duration;
 
 /// Limits the text output, because a job can have thousands of markers. JSON lists all markers.
 const MARKERS_SHOWN: usize = 10;
@@ -46,19 +44,14 @@ struct WhoReport {
 }
 
 impl Who {
-    pub async fn run(
-        &self,
-        redlock: &Redlock,
-        settings: &Settings,
-        output: Output,
-    ) -> Result<u8, Exit> {
+    pub async fn run(&self, context: Context<'_>) -> Result<u8, Exit> {
         let name = &self.name;
-        redlock.check_name(name.as_bytes())?;
-        let mut json = name_json(name, settings);
+        context.redlock.check_name(name.as_bytes())?;
+        let mut json = name_json(name, context.settings);
         // The search for markers can take long. Run the search before reading the holders or after
         // printing them, so that the printed holders are current.
-        let found = if output.json {
-            let found = find_markers(redlock, name, &mut json, output).await;
+        let found = if context.output.json {
+            let found = find_markers(name, &mut json, context).await;
             let runs = found.as_ref().ok().map(|(_, runs)| runs);
             json["last_success"] = runs
                 .and_then(|runs| runs.success.as_ref())
@@ -68,7 +61,7 @@ impl Who {
                 .and_then(|runs| runs.failure.as_ref())
                 .map(run_json)
                 .into();
-            let answer = self.read(redlock, settings, output).await;
+            let answer = self.read(context).await;
             json["state"] = answer.state().into();
             json["holders"] = answer.holders.into();
             if let Some(fault) = answer.fault {
@@ -77,8 +70,8 @@ impl Who {
             print(json_line(&json).as_bytes())?;
             found
         } else {
-            print_lines(self.read(redlock, settings, output).await.lines)?;
-            let mut found = find_markers(redlock, name, &mut json, output).await;
+            print_lines(self.read(context).await.lines)?;
+            let mut found = find_markers(name, &mut json, context).await;
             if let Ok((markers, runs)) = &mut found {
                 print_lines(self.describe_markers(markers))?;
                 print_lines(last_runs::describe(runs))?;
@@ -92,31 +85,25 @@ impl Who {
         Ok(0)
     }
 
-    async fn read(&self, redlock: &Redlock, settings: &Settings, output: Output) -> WhoReport {
-        let find_error = match redlock.find(self.name.as_bytes()).await {
+    async fn read(&self, context: Context<'_>) -> WhoReport {
+        let find_error = match context.redlock.find(self.name.as_bytes()).await {
             Ok(locks) if !locks.is_empty() => return WhoReport::found(&locks),
             found => found.err(),
         };
-        let masters = redlock.masters().await;
+        let masters = context.redlock.masters().await;
         if refuse_cluster_nodes(&masters).is_err() {
-            let sought = name_and_key(&self.name, settings);
+            let sought = name_and_key(&self.name, context.settings);
             return WhoReport::cannot_tell(&sought, master_faults(&masters));
         }
-        self.inspect(redlock, find_error, settings, output).await
+        self.inspect(find_error, context).await
     }
 
     /// Uses `Redlock::inspect`, which unlike `find` sees other libraries' locks, but no permits.
-    async fn inspect(
-        &self,
-        redlock: &Redlock,
-        find_error: Option<AdminError>,
-        settings: &Settings,
-        output: Output,
-    ) -> WhoReport {
-        let key = self.name.key(settings);
-        let sought = name_and_key(&self.name, settings);
+    async fn inspect(&self, find_error: Option<AdminError>, context: Context<'_>) -> WhoReport {
+        let key = self.name.key(context.settings);
+        let sought = name_and_key(&self.name, context.settings);
         let mut answer = WhoReport::default();
-        match redlock.inspect(self.name.as_bytes()).await {
+        match context.redlock.inspect(self.name.as_bytes()).await {
             Inspection::Free => answer.lines.push(format!("nobody has {sought}")),
             Inspection::Held(holders) => {
                 for holder in &holders {
@@ -132,12 +119,14 @@ impl Who {
             _ => {
                 return match find_error {
                     Some(error) => WhoReport::cannot_tell(&sought, error.to_string()),
-                    None => WhoReport::undecided(&sought, &redlock.masters().await),
+                    None => WhoReport::undecided(&sought, &context.redlock.masters().await),
                 };
             }
         }
         if let Some(error) = find_error {
-            output.notice(format!("permits are not shown: {error}"));
+            context
+                .output
+                .notice(format!("permits are not shown: {error}"));
         }
         answer
     }

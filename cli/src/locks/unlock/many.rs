@@ -9,29 +9,26 @@ use super::Unlock;
 use crate::exit::Exit;
 use crate::locks::json::lock_json;
 use crate::locks::progress::ProgressLine;
-use crate::locks::{holders, refuse_cluster_nodes};
+use crate::locks::{Context, holders, refuse_cluster_nodes};
 use crate::name::Name;
-use crate::output::Output;
-use crate::settings::Settings;
 
 /// So many locks are freed at a time. More would delay the masters' other clients.
 const AT_ONCE: usize = 256;
 
 impl Unlock {
-    pub(super) async fn unlock_many(
-        &self,
-        redlock: &Redlock,
-        settings: &Settings,
-        output: Output,
-    ) -> Result<u8, Exit> {
-        let mut locks = list(redlock, self.start_of_names()?, output).await?;
+    pub(super) async fn unlock_many(&self, context: Context<'_>) -> Result<u8, Exit> {
+        let mut locks = list(self.start_of_names()?, context).await?;
         self.filter.apply(&mut locks)?;
         let listed = Count::of(&locks);
         if !locks.is_empty() {
-            self.confirm(&locks, &format!("Unlock {}?", listed.describe()), output)?;
+            self.confirm(
+                &locks,
+                &format!("Unlock {}?", listed.describe()),
+                context.output,
+            )?;
         }
-        let removed = remove(redlock, &locks).await?;
-        let prefix = settings.prefix_in_effect();
+        let removed = remove(context.redlock, &locks).await?;
+        let prefix = context.settings.prefix_in_effect();
         let line = match listed.holders - removed.holders {
             _ if locks.is_empty() => format!(
                 "removed nothing: no holder matches (key prefix {prefix:?}); `redquorum list` shows all"
@@ -40,10 +37,10 @@ impl Unlock {
             gone => format!("removed {}; {gone} had gone meanwhile", removed.describe()),
         };
         let mut json = json!({ "key_prefix": prefix, "removed": removed.holders });
-        if output.json {
+        if context.output.json {
             json["locks"] = locks.iter().map(lock_json).collect::<Value>();
         }
-        output.result(json, [line]).map(|()| 0)
+        context.output.result(json, [line]).map(|()| 0)
     }
 
     /// An empty text is refused even beside other flags, because it is probably an unset variable.
@@ -60,13 +57,15 @@ impl Unlock {
 }
 
 /// The locks whose names start so, without markers and without values that may be others' data.
-async fn list(redlock: &Redlock, start: &[u8], output: Output) -> Result<Vec<LockInfo>, Exit> {
-    redlock.check_name(start)?;
-    let line = ProgressLine::new(output);
-    let listing = redlock.overview(start, Markers::CountedByName, |progress| {
-        line.show(progress)
-    });
-    let (overview, masters) = tokio::join!(listing, redlock.masters());
+async fn list(start: &[u8], context: Context<'_>) -> Result<Vec<LockInfo>, Exit> {
+    context.redlock.check_name(start)?;
+    let line = ProgressLine::new(context.output);
+    let listing = context
+        .redlock
+        .overview(start, Markers::CountedByName, |progress| {
+            line.show(progress)
+        });
+    let (overview, masters) = tokio::join!(listing, context.redlock.masters());
     refuse_cluster_nodes(&masters)?;
     let mut locks = overview?.locks;
     for lock in &mut locks {

@@ -7,15 +7,14 @@ mod one;
 use std::io::{self, IsTerminal};
 
 use clap::{ArgGroup, Args};
-use redquorum::{HolderState, LockInfo, Redlock};
+use redquorum::{HolderState, LockInfo};
 
 use self::filter::HolderFilter;
-use super::holders;
 use super::text::describe;
+use super::{Context, holders};
 use crate::exit::Exit;
 use crate::name::Name;
 use crate::output::Output;
-use crate::settings::Settings;
 use crate::stderr;
 
 const SELECTING_FLAGS: [&str; 5] = ["name", "starts_with", "host", "pid", "all"];
@@ -45,16 +44,11 @@ pub struct Unlock {
 }
 
 impl Unlock {
-    pub async fn run(
-        &self,
-        redlock: &Redlock,
-        settings: &Settings,
-        output: Output,
-    ) -> Result<u8, Exit> {
+    pub async fn run(&self, context: Context<'_>) -> Result<u8, Exit> {
         self.filter.check()?;
         match &self.name {
-            Some(name) => self.unlock_one(name, redlock, settings, output).await,
-            None => self.unlock_many(redlock, settings, output).await,
+            Some(name) => self.unlock_one(name, context).await,
+            None => self.unlock_many(context).await,
         }
     }
 

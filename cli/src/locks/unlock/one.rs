@@ -8,64 +8,57 @@ use crate::exit::Exit;
 use crate::locks::json::{holder_json, name_json};
 use crate::locks::markers::{find_markers, ran_by};
 use crate::locks::text::{master_faults, name_and_key};
-use crate::locks::{holders, refuse_cluster_nodes};
+use crate::locks::{Context, holders, refuse_cluster_nodes};
 use crate::name::Name;
-use crate::output::{Output, print_lines};
-use crate::settings::Settings;
+use crate::output::print_lines;
 
 impl Unlock {
     /// `job` is the name that the user has given, also if --once selects one of its markers.
-    pub(super) async fn unlock_one(
-        &self,
-        job: &Name,
-        redlock: &Redlock,
-        settings: &Settings,
-        output: Output,
-    ) -> Result<u8, Exit> {
+    pub(super) async fn unlock_one(&self, job: &Name, context: Context<'_>) -> Result<u8, Exit> {
         let name = &self.target(job)?;
-        let mut locks = redlock.find(name.as_bytes()).await?;
+        let mut locks = context.redlock.find(name.as_bytes()).await?;
         if !locks.is_empty() {
             self.filter.apply(&mut locks)?;
             if locks.is_empty() {
                 return Err(self.filter.refuse_as_no_holder_of(name));
             }
-            self.confirm(&locks, "Unlock?", output)?;
+            self.confirm(&locks, "Unlock?", context.output)?;
         }
         let mut removed = 0;
         for lock in &locks {
-            removed += redlock.unlock(lock).await?;
+            removed += context.redlock.unlock(lock).await?;
         }
         if !locks.is_empty() && is_marker(name.as_bytes()) {
-            warn_of_silent_masters(redlock, output).await;
+            warn_of_silent_masters(context).await;
         }
         let line = match removed {
-            0 if locks.is_empty() => describe_missing(redlock, name, settings).await?,
+            0 if locks.is_empty() => describe_missing(name, context).await?,
             0 => format!("removed nothing: {name:?} was released or changed hands meanwhile"),
             1 => format!("removed 1 holder of {name:?}"),
             _ => format!("removed {removed} holders of {name:?}"),
         };
         // Print the result now, because it would be out of date after a long search for markers.
-        if !output.json {
+        if !context.output.json {
             print_lines([line])?;
         }
-        let mut json = name_json(name, settings);
+        let mut json = name_json(name, context.settings);
         json["holders"] = holders(&locks).map(holder_json).collect();
         json["removed"] = removed.into();
-        let found = find_markers(redlock, job, &mut json, output).await;
+        let found = find_markers(job, &mut json, context).await;
         let markers = found.map(|(markers, _)| markers).unwrap_or_default();
         let (named, others): (Vec<_>, Vec<_>) = markers.into_iter().partition(is_named_run);
         let mut lines = Vec::from_iter(others.iter().map(|marker| {
-            let command = settings.unlock_command(&marker.resource);
+            let command = context.settings.unlock_command(&marker.resource);
             format!("the marker of a run stays; to allow another in its place: {command}")
         }));
         if !named.is_empty() {
-            let command = settings.unlock_command(job.as_bytes());
+            let command = context.settings.unlock_command(job.as_bytes());
             lines.push(format!(
                 "markers of --once runs stay: {}; to allow one of them again: {command} --once RUN",
                 named.len()
             ));
         }
-        output.result(json, lines).map(|()| 0)
+        context.output.result(json, lines).map(|()| 0)
     }
 
     /// The name of the lock or marker to remove.
@@ -81,25 +74,23 @@ impl Unlock {
 }
 
 /// Says why `unlock` has found nothing to remove. Fails if the key holds another program's value.
-async fn describe_missing(
-    redlock: &Redlock,
-    name: &Name,
-    settings: &Settings,
-) -> Result<String, Exit> {
-    let masters = redlock.masters().await;
+async fn describe_missing(name: &Name, context: Context<'_>) -> Result<String, Exit> {
+    let masters = context.redlock.masters().await;
     refuse_cluster_nodes(&masters)?;
-    let key = name.key(settings);
+    let key = name.key(context.settings);
     let foreign = Exit::Usage(format!(
         "the key {key:?} exists but is not a redquorum lock; nothing was removed"
     ));
-    let sought = name_and_key(name, settings);
-    match redlock.inspect(name.as_bytes()).await {
+    let sought = name_and_key(name, context.settings);
+    match context.redlock.inspect(name.as_bytes()).await {
         Inspection::Free => Ok(format!("nobody has {sought}")),
         Inspection::Held(holders) if !holders.iter().any(Holder::is_foreign) => Ok(format!(
             "removed nothing: {name:?} was free, and has been taken meanwhile"
         )),
         Inspection::Held(_) | Inspection::NotALock => Err(foreign),
-        _ if masters.has_quorum() && has_foreign_values(redlock, name).await? => Err(foreign),
+        _ if masters.has_quorum() && has_foreign_values(context.redlock, name).await? => {
+            Err(foreign)
+        }
         _ => Ok(format!(
             "removed nothing: no redquorum lock {sought} was found, but no quorum says that it is free"
         )),
@@ -124,11 +115,11 @@ fn is_named_run(lock: &LockInfo) -> bool {
 
 /// Warns if any master does not answer. A single remaining copy of a marker still prevents the run,
 /// so removing it from a quorum is not enough.
-async fn warn_of_silent_masters(redlock: &Redlock, output: Output) {
-    let states = redlock.masters().await;
+async fn warn_of_silent_masters(context: Context<'_>) {
+    let states = context.redlock.masters().await;
     let mut masters = states.masters().iter();
     if masters.any(|master| master.latency.is_none()) {
-        output.notice(format!(
+        context.output.notice(format!(
             "warning: a master that did not answer may bring the marker back; unlock it again \
              when all do: {}",
             master_faults(&states)
