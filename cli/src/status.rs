@@ -77,11 +77,7 @@ pub async fn show(
     let faults: Vec<_> = faults
         .map(|(master, fault)| format!("{master}: {fault}"))
         .collect();
-    let warnings = [
-        states.warnings_with_topics(),
-        clients.warnings_with_topics.clone(),
-    ]
-    .concat();
+    let warnings = [states.warnings_with_topics(), clients.warnings.clone()].concat();
     let unaccepted = Unaccepted::among(&warnings, redlock, settings);
     let odd_prefix = settings.odd_prefix_warning();
     let json = json!({

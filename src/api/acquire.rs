@@ -2,6 +2,7 @@
 
 use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
+use crate::api::kind::sealed::GuardSet;
 use crate::api::kind::{Kind, hand_out};
 use crate::api::request::Request;
 use crate::api::section::{HoldError, merge_errors, run_and_release, run_as_task, spawn_section};
@@ -317,6 +318,6 @@ impl<K: Kind> Request<K> {
         self.options.is_open_ended = false;
         let finish_on_loss = self.options.finish_on_loss;
         let guard = self.auto_extend().execute().await?;
-        Ok((K::into_guards(guard), finish_on_loss))
+        Ok((guard.into_guards(), finish_on_loss))
     }
 }

@@ -247,11 +247,6 @@ impl<K> Request<K> {
                 least: SHORTEST_HEARTBEAT,
             });
         }
-        Ok((key, self.terms()?))
-    }
-
-    /// The TTL, drift allowance and minimum validity of this request. Fails if the TTL is unusable.
-    fn terms(&self) -> Result<Terms, InvalidRequest> {
-        Ok(self.coordinator.settings.terms(self.options.ttl)?)
+        Ok((key, self.coordinator.settings.terms(ttl)?))
     }
 }

@@ -41,12 +41,6 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
         request: &Request<Self>,
         progress: &WaitProgress,
     ) -> impl Future<Output = Result<Self::Guard, LockError>> + Send;
-
-    /// Splits this kind's guard into one plain guard for each lock.
-    #[doc(hidden)]
-    fn into_guards(held: Self::Guard) -> Vec<Guard> {
-        sealed::GuardSet::into_guards(held)
-    }
 }
 
 /// The kinds that can be [fenced](Request::fenced): [`Plain`] and [`AllOf`](crate::AllOf).

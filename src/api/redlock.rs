@@ -383,7 +383,8 @@ impl Redlock {
         let warnings = join_all(masters.all.iter().map(|master| master.address_warning())).await;
         for (master, warning) in masters.all.iter().zip(warnings) {
             if let Some(warning) = warning {
-                clients.warn(Warning::mistake(format!("{}: {warning}", master.address())));
+                let text = format!("{}: {warning}", master.address());
+                clients.warnings.push(Warning::mistake(text));
             }
         }
         clients

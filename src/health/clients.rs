@@ -26,9 +26,7 @@ pub struct Clients {
     pub faults: Vec<(Arc<str>, Fault)>,
     /// Warnings that name the clients whose locks don't exclude each other, and the setting at
     /// fault, or a host name that leads clients to different servers.
-    pub warnings: Vec<String>,
-    /// The same warnings, and what each is about.
-    pub warnings_with_topics: Vec<Warning>,
+    pub warnings: Vec<Warning>,
 }
 
 /// The processes that have the same release and settings.
@@ -101,15 +99,8 @@ impl Clients {
         }
         clients.unknown_connections = unknown.len();
         clients.groups = merged_and_sorted(groups.into_values());
-        for warning in warnings(&own, &clients.groups, can_fail_over) {
-            clients.warn(warning);
-        }
+        clients.warnings = warnings(&own, &clients.groups, can_fail_over);
         clients
-    }
-
-    pub(crate) fn warn(&mut self, warning: Warning) {
-        self.warnings.push(warning.text.clone());
-        self.warnings_with_topics.push(warning);
     }
 
     /// Whether a warning may be only about a client that is still connecting.

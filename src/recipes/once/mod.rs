@@ -24,6 +24,7 @@ use self::failure::FailureOnDrop;
 use self::schedule::Schedule;
 use self::start::{PreparedRun, StartedRun};
 use crate::api::finish::finish;
+use crate::api::kind::sealed::GuardSet;
 use crate::api::section::{
     lend_span, merge_errors, release_after_section, run_until_stopped, spawn_section,
 };
@@ -374,7 +375,7 @@ impl<K: Kind> Once<K> {
             marker,
             committed,
         } = prepared.commit().await.map_err(HoldError::Lock)?;
-        let (_span, mut guards) = lend_span(K::into_guards(guard));
+        let (_span, mut guards) = lend_span(guard.into_guards());
         let section = |lease| {
             section(RunHandle {
                 lease,
