@@ -31,13 +31,15 @@ impl Kind for OneOf {
         let guard = request
             .acquire(&semaphore(request, permits)?, progress)
             .await?;
-        let number = guard
-            .lease_state()
-            .permit()
-            .map(usize::from)
-            .expect("a semaphore grants permits");
+        let number = permit_number(&guard);
         Ok(Permit { guard, number })
     }
+}
+
+/// The number of a permit that a semaphore has granted.
+pub(crate) fn permit_number(permit: &Guard) -> usize {
+    let number = permit.lease_state().permit();
+    number.expect("a semaphore grants permits").into()
 }
 
 /// Validates the request, and returns the semaphore to wait for. `permits` must be at least 1.

@@ -177,12 +177,8 @@ impl Semaphore<'_> {
         } else if !has_waited {
             return false;
         }
-        let query = Query {
-            keys: &[key::queue(&self.target.key).into()],
-            all_members: false,
-            voting_on: None,
-            timeout: masters.short_timeout(),
-        };
+        let keys = [key::queue(&self.target.key).into()];
+        let query = Query::new(&keys, masters.short_timeout());
         let mut reading = Reading::new(masters, masters.reachable(), query);
         let _ = timeout(query.timeout, reading.until(Reading::has_quorum)).await;
         let mut contents = reading.contents(0);

@@ -25,6 +25,18 @@ pub(crate) struct Query<'a> {
     pub(crate) timeout: Duration,
 }
 
+impl<'a> Query<'a> {
+    /// Reads only the first member of a set, and also from masters that can't vote.
+    pub(crate) fn new(keys: &'a [Arc<[u8]>], timeout: Duration) -> Self {
+        Self {
+            keys,
+            all_members: false,
+            voting_on: None,
+            timeout,
+        }
+    }
+}
+
 /// What one master has at a key.
 #[derive(Clone)]
 pub(crate) enum Content {

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::guard::Guard;
 use crate::api::kind::{Kind, sealed};
-use crate::api::permit::{check_permit_count, semaphore};
+use crate::api::permit::{check_permit_count, permit_number, semaphore};
 use crate::api::request::Request;
 use crate::api::several::Guards;
 use crate::core::Vote;
@@ -456,12 +456,4 @@ fn shows_holder(error: &LockError) -> bool {
 
 fn leases_of(held: &CollectedPermits) -> Vec<Arc<LeaseState>> {
     lock(held).iter().map(Guard::lease_state).cloned().collect()
-}
-
-fn permit_number(permit: &Guard) -> usize {
-    permit
-        .lease_state()
-        .permit()
-        .map(usize::from)
-        .expect("a semaphore grants permits")
 }

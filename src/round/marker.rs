@@ -124,12 +124,7 @@ fn restore_missing(mut reads: Replies, read: Arc<Command>) {
         if reads.agreed().is_empty() {
             return;
         }
-        let query = Query {
-            keys: slice::from_ref(&read.key),
-            all_members: false,
-            voting_on: None,
-            timeout: limit,
-        };
+        let query = Query::new(slice::from_ref(&read.key), limit);
         let began = reads.now();
         let mut reading = Reading::new(&masters, reads.committed(), query);
         let has_copy = |reading: &Reading<'_>| committed_copy(reading, 0).is_some();

@@ -85,12 +85,7 @@ async fn poll_markers(
         let batch = waiter.next_poll_batch();
         let keys = BTreeSet::from_iter(batch.iter().map(|(key, _)| key.clone()));
         let keys = Vec::from_iter(keys);
-        let query = Query {
-            keys: &keys,
-            all_members: false,
-            voting_on: None,
-            timeout: limit_for_all(masters),
-        };
+        let query = Query::new(&keys, limit_for_all(masters));
         let reachable = masters.reachable();
         let mut reading = Reading::new(masters, reachable, query);
         reading.decide(|_| false).await;

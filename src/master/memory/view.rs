@@ -244,12 +244,7 @@ impl Master for MemoryMasterView {
 
     fn scan<'a>(&'a self, prefix: &'a [u8], _: Cursor) -> ReadFuture<'a, Page> {
         Box::pin(async move {
-            let round_trip = Query {
-                keys: &[],
-                all_members: false,
-                voting_on: None,
-                timeout: SINGLE_TRY_TIMEOUT,
-            };
+            let round_trip = Query::new(&[], SINGLE_TRY_TIMEOUT);
             self.read(round_trip).await?;
             let mut keys = self.master.keys();
             keys.extend(self.master.memory().evicted.keys().cloned());

@@ -210,12 +210,7 @@ impl TicketCheck<'_> {
     /// remaining TTL. Returns `None` if the ticket can't be read on this master.
     async fn read_ticket_age(&self, master: usize, ttl: Ttl, limit: Duration) -> Option<Duration> {
         let masters = &self.target.masters;
-        let query = Query {
-            keys: slice::from_ref(&self.target.key),
-            all_members: false,
-            voting_on: None,
-            timeout: limit,
-        };
+        let query = Query::new(slice::from_ref(&self.target.key), limit);
         let asked = masters.clock.now();
         let read = timeout(limit, masters.all[master].read(query)).await;
         match read.ok()?.ok()?.first()? {

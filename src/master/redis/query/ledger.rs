@@ -50,12 +50,7 @@ pub(crate) async fn count_markers_without_copy(link: &Link) -> Result<usize, Fau
         let lacking = checked.filter(|(_, lacks)| *lacks);
         let keys = &Vec::from_iter(lacking.map(|(key, _)| key.clone()));
         // A key may have expired since the scan, or may be an application's data.
-        let query = Query {
-            keys,
-            all_members: false,
-            voting_on: None,
-            timeout: SINGLE_TRY_TIMEOUT,
-        };
+        let query = Query::new(keys, SINGLE_TRY_TIMEOUT);
         let contents = read::read(link, query).await?;
         let shares = contents.iter().flat_map(Content::shares);
         count += shares.filter(|share| share.is_committed()).count();
