@@ -293,8 +293,7 @@ impl<K: Kind> Request<K> {
     /// }
     /// ```
     ///
-    /// If the caller's future was dropped, the section's value is discarded without a log line. If
-    /// the section panics, the call passes the panic on to its caller, unlike `tokio::spawn`.
+    /// If the caller's future was dropped, the section's value is discarded without a log line.
     ///
     /// # Errors
     ///
@@ -311,9 +310,8 @@ impl<K: Kind> Request<K> {
         held.unwrap_or(Err(HoldError::Shutdown))
     }
 
-    /// Acquires the locks that a *section*, the user's closure, will run under, and starts their
-    /// automatic extension. Returns the guards, and the request's `finish_on_loss` option: whether
-    /// the section may run to its end after a lock is lost.
+    /// Acquires the locks for a section, and starts their automatic extension. Returns the guards,
+    /// and the request's `finish_on_loss` option.
     async fn acquire_for_section<T>(mut self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
         self.options.is_open_ended = false;
         let finish_on_loss = self.options.finish_on_loss;

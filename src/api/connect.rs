@@ -136,9 +136,8 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
         if report.count(Vote::Yes) >= needed {
             return Ok(());
         }
-        // Wait twice as long if only quarantines prevent a quorum. A server is in *quarantine*, and
-        // grants no locks, for a while after it starts. If it started after `connect` did, the
-        // quarantine can outlast the normal wait.
+        // Wait twice as long if only quarantines prevent a quorum. If a server started after
+        // `connect` did, its quarantine can outlast the normal wait.
         let wait = connect_wait(settings);
         let has_only_quarantines = report.has_quorum_despite(needed, is_quarantine);
         let is_wait_over = waited >= if has_only_quarantines { 2 * wait } else { wait };

@@ -49,8 +49,6 @@ impl<K: Kind> Request<K> {
 
     /// Runs `acquire` inside a tracing span, cancels `acquire` at a shutdown, and records the
     /// outcome in the log and the metrics. A drain or shutdown waits until this call has ended.
-    /// `acquire` is passed the `Activity`, which counts the live requests and guards, and has the
-    /// shutdown's signals.
     pub(crate) async fn run_tracked<'a, T, F>(
         &'a self,
         acquire: impl FnOnce(&'a Activity) -> F,
@@ -60,14 +58,11 @@ impl<K: Kind> Request<K> {
     {
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
-        // `activity.users` counts the live requests and guards, and a shutdown waits until none is
-        // left. This request counts until `_shutdown_blocker` is dropped. By then the future from
-        // `acquire` has been dropped and has started to release its keys, so the shutdown waits for
-        // those releases too.
+        // A shutdown waits for this request until `_shutdown_blocker` is dropped. By then the
+        // future from `acquire` has been dropped and has started to release its keys, so the
+        // shutdown waits for those releases too.
         let activity = self.coordinator.activity();
         let _shutdown_blocker = activity.users.token();
-        // A kind of lock with `HANDLES_DRAIN` watches for a drain itself. It is cancelled here only
-        // by `stopping`, which fires at once in a shutdown, and near the time limit in a drain.
         let cancellation = async {
             if K::HANDLES_DRAIN {
                 activity.stopping.cancelled().await;
@@ -171,9 +166,8 @@ impl<K> Request<K> {
     }
 
     /// Applies the request's options to newly acquired locks: sets the minimum hold, and starts
-    /// automatic extension. A lock without automatic extension gets a *monitor* instead, if its TTL
-    /// or minimum hold is above 10 s and the restart quarantine is on. The monitor is a background
-    /// task that puts the key back if a master restarts.
+    /// automatic extension. A lock without automatic extension gets a monitor instead, if it [is
+    /// long](monitor::start_if_long).
     ///
     /// After an error the caller drops the guards, which deletes the keys.
     pub(crate) async fn apply_hold_options(

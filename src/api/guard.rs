@@ -225,8 +225,6 @@ impl Guard {
         }
         self.lease.forbid_takeover();
         let masters = self.lease.claim().live_masters();
-        // If `ttl` is long, start the background task that puts the key back after a master
-        // restarts.
         monitor::start_if_long(&self.lease, ttl);
         let timeout = masters.long_timeout(self.lease.claim().ttl().as_duration());
         // Finds the masters where this holder may put its key back, because their server has

@@ -25,9 +25,8 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     /// true, `acquire` must watch for the drain, and is cancelled only near the drain's time limit,
     /// or by a shutdown.
     ///
-    /// [`Resume`](crate::Resume) needs this. It takes over a lock from another process by means of
-    /// a *ticket*, which works only once. A cancellation in the middle of that would use the ticket
-    /// up without giving anybody the lock.
+    /// [`Resume`](crate::Resume) needs this, because a cancellation could use its ticket up without
+    /// giving anybody the lock.
     #[doc(hidden)]
     const HANDLES_DRAIN: bool = false;
 

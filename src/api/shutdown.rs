@@ -215,9 +215,8 @@ impl Redlock {
         let activity = self.coordinator.activity();
         let stopped_before = activity.stopped.load(Ordering::SeqCst);
         let refused_before = activity.refusals.under_guards();
-        // A section is *abandoned* if it was dropped because its runtime ended. This drain also
-        // reports sections that were abandoned before it began, unless an earlier drain has
-        // reported them.
+        // This drain also reports sections that were abandoned before it began, unless an earlier
+        // drain has reported them.
         let already_reported = activity.abandoned_reported.load(Ordering::SeqCst);
         activity.close();
         let drained = async {

@@ -294,9 +294,7 @@ pub(crate) fn report_late_use(lease: &LeaseState) {
     }
 }
 
-/// Logs and counts a lock that was lost in `detach`. `detach` hands a lock to another process by
-/// replacing the token in the key with a *ticket*. `swaps` are the masters' replies to that
-/// command.
+/// Logs and counts a lock that was lost in `detach`. `swaps` are the masters' replies to it.
 pub(crate) fn report_failed_detach(lease: &LeaseState, swaps: &Replies) {
     let quorum = swaps.masters().settings.quorum;
     if quorum.is_blocked_by(swaps.refused().len()) {

@@ -208,8 +208,8 @@ impl<'a> PermitCollector<'a> {
         let mut target = request.target(&permits::turnstile(&request.resource))?;
         // The turnstile's key should expire soon if its holder dies. Losing the turnstile early
         // endangers no work, because it only makes requests take turns at collecting permits. So it
-        // gets no *margin*, the extra time that lets a lock survive a failover, and at most the
-        // builder's TTL beyond `min_validity`, which a round can't use.
+        // gets no margin (S22), and at most the builder's TTL beyond `min_validity`, which a round
+        // can't use.
         let settings = &request.coordinator.settings;
         let longest = settings.ttl + settings.min_validity;
         let terms = settings.terms(request.options.ttl.min(longest));
@@ -222,9 +222,8 @@ impl<'a> PermitCollector<'a> {
         })
     }
 
-    /// Acquires the *turnstile*, the lock that lets only one request at a time collect permits.
-    /// Then collects the permits, and releases the turnstile. On failure the permits are released
-    /// before the turnstile, so that the next request finds the permits free.
+    /// Acquires the turnstile, collects the permits, and releases the turnstile. On failure the
+    /// permits are released before the turnstile, so that the next request finds the permits free.
     async fn collect_under_turnstile(
         &self,
         progress: &WaitProgress,
@@ -249,10 +248,9 @@ impl<'a> PermitCollector<'a> {
         tokio::select! {
             biased;
             collected = self.collect(&held, progress) => collected?,
-            // This request has lost `turnstile`, the lock that lets only one request at a time
-            // collect permits. Another request may now be collecting too, and the two could
-            // deadlock. So return, which releases the permits in `held`. `Failure::Retry` makes the
-            // caller start again, unless the request's wait or attempts are used up.
+            // Another request may now be collecting too, and the two could deadlock. So return,
+            // which releases the permits in `held`. `Failure::Retry` makes the caller start again,
+            // unless the request's wait or attempts are used up.
             _ = turnstile.lost() => {
                 let error = turnstile.lease_state().refuse_as_too_late();
                 return Err(Failure::Retry(error));
@@ -416,8 +414,7 @@ impl<'a> PermitCollector<'a> {
         progress.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
     }
 
-    /// Extends the permits in `held` and the `turnstile`, the lock that lets this request collect
-    /// permits, until the future is dropped.
+    /// Extends the permits in `held` and the `turnstile`, until the future is dropped.
     async fn keep_all_extended(&self, turnstile: &Guard, held: &CollectedPermits) -> Infallible {
         let turnstile_lease = || vec![turnstile.lease_state().clone()];
         tokio::select! {

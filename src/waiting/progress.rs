@@ -53,8 +53,7 @@ struct RetryState {
     active: Option<Active>,
     /// How many attempts have failed, including those that were counted without being sent.
     attempts: u32,
-    /// How much the default wait was lengthened, to outlast the time in which restarted masters may
-    /// not vote (their *quarantine*).
+    /// How much the default wait was lengthened, to outlast a quarantine.
     extra_wait: Duration,
     /// The least time from the last refusal until a quorum is possible, because restarted masters
     /// may not vote yet (S13). Zero if that was not the cause of the refusal.
@@ -70,8 +69,7 @@ struct RetryState {
     is_behind_others: bool,
     /// The request has entered the local queue at least once.
     has_queued: bool,
-    /// Some attempt has failed with `HalfWritten`: the key that says that a job has run was
-    /// written, but not committed.
+    /// Some attempt has failed with `HalfWritten`.
     met_half_written: bool,
     /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
     last_busy_error: Option<Box<LockError>>,
@@ -212,18 +210,17 @@ impl WaitProgress {
         state.pause
     }
 
-    /// Lengthens the default wait if there is no quorum because masters are in *quarantine*: they
-    /// may not vote for a while after a restart or failover. The wait then ends
-    /// [`WAIT_AFTER_QUARANTINE`] after the quarantine, but is doubled at most. This applies where
-    /// masters can fail over, and to a `fail_if_busy` request, whose wait serves only for outages.
+    /// Lengthens the default wait if there is no quorum because masters are in quarantine. The wait
+    /// then ends [`WAIT_AFTER_QUARANTINE`] after the quarantine, but is doubled at most. This
+    /// applies where masters can fail over, and to a `fail_if_busy` request, whose wait serves only
+    /// for outages.
     ///
     /// Of the tasks that wait for a lock, normally only the first makes attempts, and so learns of
     /// a quarantine. That task stores the quarantine's end in the coordinator, where the other
     /// requests find it.
     fn extend_default_wait(&self, min_time_until_quorum: Duration) {
         let overlap = &self.coordinator.settings.longest_overlap;
-        // The overlap is the time in which an old primary may still grant locks after a failover.
-        // So an overlap of zero means that no master can fail over.
+        // An overlap of zero means that no master can fail over.
         if overlap.get().is_zero() && !self.limits.fails_if_busy() {
             return;
         }
@@ -389,8 +386,7 @@ impl WaitProgress {
         }
     }
 
-    /// Whether an earlier attempt was refused because of a half-written *marker*. A marker is the
-    /// key that says that a job has run. It is half-written if it exists, but is not committed.
+    /// Whether an earlier attempt was refused because of a marker that is not committed.
     pub(crate) fn met_half_written(&self) -> bool {
         lock(&self.state).met_half_written
     }

@@ -73,8 +73,7 @@ impl Redlock {
     }
 
     /// For the `redquorum` command: like `list`, but reports its progress to `on_progress`, which
-    /// must not block. A *marker* is the key that records one run of a job. `markers` chooses
-    /// whether these keys are listed one by one, or only counted for each job.
+    /// must not block. It can also count markers instead of listing them.
     #[doc(hidden)]
     pub async fn overview(
         &self,

@@ -73,9 +73,7 @@ impl<'a> LockLister<'a> {
         key.strip_prefix(prefix).unwrap_or(key)
     }
 
-    /// Scans the masters for the keys that `search` selects, and then reads those keys. Returns the
-    /// locks. If `search` asks to count *markers*, the keys that record the runs of jobs, also
-    /// returns the number of markers of each job.
+    /// Scans the masters for the keys that `search` selects, and then reads those keys.
     pub(super) async fn list(&mut self, search: Search<'_>) -> Result<Overview, AdminError> {
         let found = self.scan(search).await?;
         let locks = self.fetch_locks(&found.to_read).await?;
@@ -211,9 +209,8 @@ impl<'a> LockLister<'a> {
         // The token is in force if a quorum has it. Masters that did not answer are assumed to have
         // it too.
         //
-        // The key that records a job's run, its *marker*, is an exception. A final (*committed*)
-        // marker has the state `MinHold`. It is in force even on a single master, because that
-        // alone proves that the job has run (S25).
+        // A committed marker, which has the state `MinHold`, is in force even on a single master,
+        // because that alone proves that the job has run (S25).
         let is_in_force = copies.has_quorum(self.faults.len())
             || value.state == ValueState::MinHold
                 && marker::job_of(self.without_key_prefix(key)).is_some();

@@ -41,8 +41,7 @@ pub(super) struct Scan<'a> {
 pub(super) struct FoundKeys {
     /// The keys that the second pass reads from all masters.
     pub(super) to_read: Vec<Arc<[u8]>>,
-    /// The keys that record the runs of jobs (*markers*), if they are to be counted instead of
-    /// listed.
+    /// The markers, if they are to be counted instead of listed.
     pub(super) to_count: Vec<Arc<[u8]>>,
 }
 
@@ -79,8 +78,7 @@ impl Scan<'_> {
             let contents = master.read(admin_query(&unclassified, false)).await?;
             for (key, content) in unclassified.into_iter().zip(contents) {
                 match token_state(&content) {
-                    // A marker in the state `MinHold` is *committed*: it is the final record of a
-                    // job's run. Count it instead of listing it.
+                    // A marker in the state `MinHold` is committed.
                     Some(ValueState::MinHold) if self.is_marker(&key) => found.to_count.push(key),
                     Some(_) => found.to_read.push(key),
                     None => {}
@@ -121,8 +119,7 @@ impl Scan<'_> {
         unclassified
     }
 
-    /// Whether the key is named like a *marker*, the record of one run of a job. The key's value is
-    /// not checked.
+    /// Whether the key is named like a marker. Its value is not checked.
     fn is_marker(&self, key: &[u8]) -> bool {
         marker::job_of(self.without_key_prefix(key)).is_some()
     }

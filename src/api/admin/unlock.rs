@@ -88,11 +88,10 @@ async fn remove_holder(
     let resource = as_text(&lock.resource);
     let replies =
         if holder.state == HolderState::MinHold && marker::job_of(&lock.resource).is_some() {
-            // This key is the marker that records a job's run. If it were deleted on one master
-            // after another, a request could restore it from a master that still has it (S25). So
-            // the `Swap` command first replaces its value with a placeholder on all masters, and
-            // only then is the key deleted. The placeholder has the form of a *ticket*, the value
-            // that stands for a lock during a handover to another process.
+            // If a marker were deleted on one master after another, a request could restore it from
+            // a master that still has it (S25). So the `Swap` command first replaces its value with
+            // a placeholder on all masters, and only then is the key deleted. The placeholder has
+            // the form of a ticket.
             let placeholder = TicketId::random();
             let ttl = Ttl::new(2 * SINGLE_TRY_TIMEOUT).expect("a valid TTL");
             let swap = Action::Swap(ttl, Swap::Detach(placeholder));

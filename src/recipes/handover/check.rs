@@ -37,10 +37,8 @@ pub(super) struct TicketCheck<'a> {
 }
 
 impl TicketCheck<'_> {
-    /// Returns a master's vote on the *swap*, the command that replaces the ticket with the new
-    /// holder's token. The master counts as absent unless its *quarantine* had ended before
-    /// `resume_lock` was requested. The quarantine is the time after a restart or failover in which
-    /// a master may not vote.
+    /// Returns a master's vote on the swap. The master counts as absent unless its quarantine had
+    /// ended before `resume_lock` was requested.
     ///
     /// A restarted master may have forgotten an earlier resume of this ticket, so the check must
     /// find that resume on the other masters. The earlier resume may still be under way during the
@@ -64,9 +62,8 @@ impl TicketCheck<'_> {
     }
 
     /// Returns a master's vote on whether the ticket exists. The master counts as absent unless it
-    /// has granted `resume_lock`, which shows that the master accepts writes. As in `vote_on_swap`,
-    /// the master also counts as absent unless its quarantine after a restart or failover had ended
-    /// before `resume_lock` was requested.
+    /// has granted `resume_lock`, which shows that the master accepts writes. The condition of
+    /// `vote_on_swap` applies too.
     fn vote_on_check(&self, replies: &Replies, master: usize) -> Vote {
         if self.resume_lock.granted_by().contains(master) {
             self.vote_on_swap(replies, master)
@@ -75,10 +72,9 @@ impl TicketCheck<'_> {
         }
     }
 
-    /// Whether the master has neither restarted nor failed over for at least `time`. The master's
-    /// *quarantine*, in which it may not vote after a restart or failover, must also be over. The
-    /// full quarantine counts here, even if the `max_pause` setting shortens it for ordinary locks.
-    /// If the quarantine is turned off, the result is true whenever the master's server is known.
+    /// Whether the master has neither restarted nor failed over for at least `time`. Its full
+    /// quarantine must also be over, even if `max_pause` shortens it for ordinary locks. If the
+    /// quarantine is turned off, the result is true whenever the master's server is known.
     fn has_kept_data_for(&self, master: usize, time: Duration) -> bool {
         // Round up to 1 ms, because `Ttl::new` fails for less. The fallback to `Ttl::MAX` is meant
         // only for times that are too long.

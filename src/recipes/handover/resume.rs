@@ -84,9 +84,6 @@ impl sealed::Sealed for Resume {}
 impl Kind for Resume {
     type Guard = Guard;
 
-    // A drain, which is a graceful shutdown, normally cancels a request at once. That would waste
-    // the ticket if the masters are already replacing it with the new holder's token. So `acquire`
-    // below watches for the drain itself.
     const HANDLES_DRAIN: bool = true;
 
     async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
@@ -131,9 +128,8 @@ struct Resumer<'a> {
     /// could each replace the ticket with their own token on two of four masters. The ticket would
     /// be used up, and neither resumer would have a quorum.
     resume_lock: Exclusive<'a>,
-    /// The request's `min_hold`, if any. The *swap*, the command that replaces the ticket with the
-    /// new holder's token, gives the key at least this TTL. A separate command for `min_hold` could
-    /// fail after the ticket is used up.
+    /// The request's `min_hold`, if any. The swap gives the key at least this TTL. A separate
+    /// command for `min_hold` could fail after the ticket is used up.
     min_hold: Option<Ttl>,
     /// Whether a drain (a graceful shutdown) must let this request finish instead of cancelling it.
     /// True during a swap, and after a swap has succeeded.

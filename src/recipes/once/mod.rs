@@ -130,21 +130,7 @@ impl Request<Fenced> {
     }
 
     /// Like `once_every` on a plain request, but the lock has a [fencing
-    /// token](LeaseHandle::fencing_token).
-    ///
-    /// ```no_run
-    /// # use std::time::Duration;
-    /// # async fn save_snapshot(_token: u64) -> anyhow::Result<()> { Ok(()) }
-    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
-    /// let job = redlock.lock("snapshot").fenced().once_every(Duration::from_secs(3600));
-    /// let saving = job.run(async |run| {
-    ///     let token = run.fencing_token().expect("the lock is fenced");
-    ///     save_snapshot(token).await // send the token with each write
-    /// });
-    /// println!("{:?}", saving.await?);
-    /// # Ok(())
-    /// # }
-    /// ```
+    /// token](LeaseHandle::fencing_token), as in [this example](Request::<Fenced>::once).
     pub fn once_every(self, period: Duration) -> Once<Fenced> {
         Once::new(self, Schedule::periodic(period))
     }
@@ -358,8 +344,8 @@ impl<K: Kind> Once<K> {
         }
     }
 
-    /// Runs the section, and releases the lock. Also commits the *marker*, the key that records the
-    /// run: before the section starts, or with `until_success` after the section has succeeded.
+    /// Runs the section, and releases the lock. Also commits the marker: before the section starts,
+    /// or with `until_success` after the section has succeeded.
     async fn run_prepared<F, S, T, E>(
         self,
         prepared: PreparedRun<K::Guard>,

@@ -78,9 +78,9 @@ impl Schedule {
         }
     }
 
-    /// Returns a function that computes the *due* marker. A marker is the key that records a run,
-    /// and the due marker belongs to the run that the request would start now. `lock` is the job's
-    /// lock, and `requested` is when the request began, as time since the Unix epoch.
+    /// Returns a function that computes the *due* marker, which belongs to the run that the request
+    /// would start now. `lock` is the job's lock, and `requested` is when the request began, as
+    /// time since the Unix epoch.
     ///
     /// For a named run, the due marker never changes. For a periodic job, the due marker is at
     /// first that of the period in which the request began. If the request waits until the next
