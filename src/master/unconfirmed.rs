@@ -15,8 +15,8 @@ use crate::runtime::exit::ExitDelay;
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 
-/// How many releases are kept for a master that can't be reached, in about 15 MiB. The keys of
-/// further releases stay on the master until they expire.
+/// How many releases are kept for a master that can't be reached. The keys of further releases stay
+/// on the master until they expire.
 const CAPACITY: usize = 100_000;
 
 /// Identifies a connection to its server.

@@ -201,9 +201,8 @@ impl<'a> LockLister<'a> {
         view: &View<'_>,
         copies: &Copies<'_>,
     ) -> Option<HolderInfo> {
-        // Skip a value that is only a UUID, unless several masters have it. This library's first
-        // release wrote such tokens, but a UUID on a single server may be application data, such as
-        // a session id.
+        // Skip a value that is only a UUID, unless several masters have it. That is a valid token,
+        // but on a single server it may be application data, such as a session id.
         let value = Value::parse(copies.token)
             .filter(|value| !value.is_bare_uuid() || copies.count() > 1)?;
         // The token is in force if a quorum has it. Masters that did not answer are assumed to have
