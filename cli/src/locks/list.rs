@@ -66,9 +66,8 @@ impl List {
         context.output.result(json, lines)?;
         report_missing(&missing, context.output);
         if is_empty {
-            context
-                .output
-                .notice(self.describe_search(context.settings));
+            let notice = self.describe_search(context.settings);
+            context.output.notice(notice);
         }
         Ok(0)
     }
@@ -80,10 +79,8 @@ impl List {
             Markers::Counted
         };
         let line = ProgressLine::new(context.output);
-        let overview = context
-            .redlock
-            .overview(self.prefix(), markers, |progress| line.show(progress));
-        overview.await
+        let show = |progress| line.show(progress);
+        context.redlock.overview(self.prefix(), markers, show).await
     }
 
     fn describe_search(&self, settings: &Settings) -> String {

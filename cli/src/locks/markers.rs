@@ -23,9 +23,8 @@ pub async fn find_markers(
     context: Context<'_>,
 ) -> Result<(Vec<LockInfo>, LastRuns), AdminError> {
     let line = ProgressLine::new(context.output);
-    let search = context
-        .redlock
-        .markers_with_progress(job.as_bytes(), |progress| line.show(progress));
+    let show = |progress| line.show(progress);
+    let search = context.redlock.markers_with_progress(job.as_bytes(), show);
     let found = search.await;
     drop(line);
     match found {

@@ -124,9 +124,8 @@ impl Who {
             }
         }
         if let Some(error) = find_error {
-            context
-                .output
-                .notice(format!("permits are not shown: {error}"));
+            let notice = format!("permits are not shown: {error}");
+            context.output.notice(notice);
         }
         answer
     }

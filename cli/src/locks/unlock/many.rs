@@ -21,11 +21,8 @@ impl Unlock {
         self.filter.apply(&mut locks)?;
         let listed = Count::of(&locks);
         if !locks.is_empty() {
-            self.confirm(
-                &locks,
-                &format!("Unlock {}?", listed.describe()),
-                context.output,
-            )?;
+            let question = format!("Unlock {}?", listed.describe());
+            self.confirm(&locks, &question, context.output)?;
         }
         let removed = remove(context.redlock, &locks).await?;
         let prefix = context.settings.prefix_in_effect();
@@ -60,11 +57,10 @@ impl Unlock {
 async fn list(start: &[u8], context: Context<'_>) -> Result<Vec<LockInfo>, Exit> {
     context.redlock.check_name(start)?;
     let line = ProgressLine::new(context.output);
+    let show = |progress| line.show(progress);
     let listing = context
         .redlock
-        .overview(start, Markers::CountedByName, |progress| {
-            line.show(progress)
-        });
+        .overview(start, Markers::CountedByName, show);
     let (overview, masters) = tokio::join!(listing, context.redlock.masters());
     refuse_cluster_nodes(&masters)?;
     let mut locks = overview?.locks;
