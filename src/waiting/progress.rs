@@ -219,12 +219,11 @@ impl WaitProgress {
     /// a quarantine. That task stores the quarantine's end in the coordinator, where the other
     /// requests find it.
     fn extend_default_wait(&self, min_time_until_quorum: Duration) {
-        let overlap = &self.coordinator.settings.longest_overlap;
-        // An overlap of zero means that no master can fail over.
-        if overlap.get().is_zero() && !self.limits.fails_if_busy() {
+        let settings = &self.coordinator.settings;
+        if !settings.can_fail_over() && !self.limits.fails_if_busy() {
             return;
         }
-        let default = overlap.default_wait();
+        let default = settings.longest_overlap.default_wait();
         let mut ends = lock(&self.coordinator.quarantine_ends);
         if !min_time_until_quorum.is_zero() && min_time_until_quorum <= default {
             *ends = Some(Instant::now() + min_time_until_quorum);

@@ -319,15 +319,11 @@ impl<'a> LockLister<'a> {
     }
 }
 
-/// Builds the query with which a listing reads `keys`. Even a master that can't vote, because it is
-/// in quarantine after a restart, answers this query. With `all_members`, the query returns all
-/// readers of a read lock and all waiters in a queue, and not just the first.
+/// The query with which a listing reads `keys`.
 pub(super) fn admin_query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
     Query {
-        keys,
         all_members,
-        voting_on: None,
-        timeout: SINGLE_TRY_TIMEOUT,
+        ..Query::new(keys, SINGLE_TRY_TIMEOUT)
     }
 }
 
