@@ -130,7 +130,7 @@ impl Request<Fenced> {
     }
 
     /// Like `once_every` on a plain request, but the lock has a [fencing
-    /// token](LeaseHandle::fencing_token), as in [this example](Request::<Fenced>::once).
+    /// token](LeaseHandle::fencing_token). `once` on a fenced request has an example.
     pub fn once_every(self, period: Duration) -> Once<Fenced> {
         Once::new(self, Schedule::periodic(period))
     }
