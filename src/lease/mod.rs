@@ -55,11 +55,13 @@
 //! | `reserve.rs` | an extension that the holder asks for |
 //! | `min_hold.rs` | a longer life for the key of a new lock, which moves no deadline |
 //! | `streak.rs` | passing a lease to the next task of the process |
+//! | `dormant.rs` | keeping a lock that is left to expire in little memory |
 //! | `monitor/` | the background work for a held lock, and when it runs |
 //! | `telemetry.rs` | logs and metrics |
 //! | `target.rs` | what a request locks, and the lease that its attempt wins |
 
 pub(crate) mod deadline;
+mod dormant;
 mod extend;
 mod extension_log;
 mod limits;
@@ -73,6 +75,7 @@ mod streak;
 pub(crate) mod target;
 pub(crate) mod telemetry;
 
+pub(crate) use self::dormant::Dormant;
 pub(crate) use self::extend::{extend, repair};
 pub use self::extension_log::ExtensionFaults;
 pub use self::loss::LossReason;

@@ -132,6 +132,15 @@ impl Claim {
         (claim.into(), sent.place.take())
     }
 
+    /// Gives up the duty to release the key, which stays on the masters. Nothing is sent.
+    pub(crate) fn abandon(&self) {
+        let mut sent = self.sent();
+        sent.record.release(Via::Own, self.masters.clock.now());
+        let place = sent.place.take();
+        drop(sent);
+        drop(place);
+    }
+
     pub(crate) fn masters(&self) -> &Arc<Masters> {
         &self.masters
     }

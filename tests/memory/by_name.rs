@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use redquorum::{ExtendError, MemoryMaster, NamedLocks, Redlock};
+use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
 use crate::helpers::*;
@@ -149,7 +150,7 @@ async fn names_that_are_never_released_are_forgotten() {
         locks.acquire(name.to_string(), TTL).await.unwrap();
     }
     assert_contains!(format!("{locks:?}"), "names: 100,");
-    sleep(2 * TTL + ms(600_010)).await;
+    sleep(2 * TTL + ms(601_010)).await;
     assert_contains!(format!("{locks:?}"), "names: 0,");
 }
 
@@ -233,4 +234,49 @@ async fn one_missing_release_does_not_disable_all_later_ones() {
         freed.push(locks.release(KEY).await.unwrap());
     }
     assert_eq!(freed, [[false; 6].as_slice(), &[true; 4]].concat());
+}
+
+/// Acquires so many names that their locks become dormant, and waits for that.
+async fn crowd(locks: &NamedLocks) {
+    locks.acquire(KEY, TTL).await.unwrap();
+    for name in 0..1_000 {
+        locks.acquire(name.to_string(), TTL).await.unwrap();
+    }
+    sleep(ms(11_500)).await;
+    assert_contains!(format!("{locks:?}"), "dormant: 1001,");
+    assert!(Handle::current().metrics().num_alive_tasks() < 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_very_many_locks_is_still_held_extended_and_released() {
+    let masters = masters::<3>();
+    let [locks, other] = two_processes(&masters).await;
+    crowd(&locks).await;
+    assert!(is_busy(&locks).await && is_busy(&other).await);
+    assert!(locks.release("0").await.unwrap());
+    other.acquire("0", TTL).await.unwrap();
+    locks.extend(KEY, 2 * TTL).await.unwrap();
+    sleep(TTL).await;
+    assert!(is_busy(&other).await);
+    assert!(locks.release(KEY).await.unwrap());
+
+    other.acquire("1", TTL).await.unwrap();
+    assert!(!locks.release("1").await.unwrap());
+    assert!(locks.extend("2", TTL).await.is_err());
+    assert!(other.release("1").await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_very_many_locks_are_all_set_again_after_each_restart() {
+    let masters = masters::<1>();
+    let [locks, other] = two_processes(&masters).await;
+    crowd(&locks).await;
+    drop(locks);
+    for _ in 0..2 {
+        masters[0].restart();
+        sleep(ms(3_000)).await;
+        assert_eq!(masters[0].keys().len(), 1_001);
+        assert!(is_busy(&other).await);
+        sleep(ms(21_000)).await;
+    }
 }

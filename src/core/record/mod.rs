@@ -38,6 +38,7 @@ mod reclaim;
 mod release;
 mod repair;
 mod row;
+mod summary;
 
 use std::time::Duration;
 
@@ -47,6 +48,7 @@ pub(crate) use self::reclaim::{Grant, Takeover};
 pub(crate) use self::release::{PendingRelease, ReleaseOutcome, Retries};
 pub(crate) use self::repair::{ExtendReply, ExtendStep};
 pub(crate) use self::row::TakeStatus;
+pub(crate) use self::summary::Summary;
 
 use self::monitor::RepairBackoff;
 use self::row::MasterRow;

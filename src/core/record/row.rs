@@ -31,7 +31,7 @@ pub(super) struct MasterRow {
     grant: LastGrant,
     /// The request failed on this master because the connection was down or broke.
     pub(super) missed_request: bool,
-    is_request_unanswered: bool,
+    pub(super) is_request_unanswered: bool,
     /// For each set of connections, indexed by [`Via`]: whether a repair's `SET` was sent over it.
     repaired_via: [bool; 2],
     /// A repair is scheduled: the master lacks a grant, and has reconnected or reported a change of

@@ -102,7 +102,7 @@ impl MonitorSchedule {
 
     /// Whether the lease is subscribed to changes of its key. That is so from the monitor's first
     /// run until the lease ends.
-    pub(super) fn is_watching(&self) -> bool {
+    pub(in crate::lease) fn is_watching(&self) -> bool {
         lock(&self.state).watching_masters.is_some()
     }
 
