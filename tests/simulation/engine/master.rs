@@ -284,10 +284,6 @@ impl Master {
     pub(crate) fn restart_slowly(&self, world: &World, kept: Kept, startup: Duration) {
         self.go_on(world, Next::Restarted, kept);
         self.server().started = self.clock(now() - startup);
-        // Its uptime may overlap with that of the last process.
-        world
-            .network()
-            .replace_server(self.index, !startup.is_zero());
         if kept != Kept::All {
             self.startup.set(startup);
         }

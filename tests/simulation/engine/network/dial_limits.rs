@@ -16,6 +16,9 @@ const IDLE: Duration = ms(10_000);
 /// has hung or the client was frozen. Either can hide a failover (S13).
 pub(super) const HANG: Duration = ms(2_000);
 
+/// The least time between two checks of an address, less the time that a dial may take to arrive.
+const CHECK_INTERVAL: Duration = ms(5_000);
+
 /// How many dials a client may make beyond one a second, and one for each broken connection.
 const BURST: u32 = 20;
 
@@ -25,7 +28,8 @@ impl Network {
         let mut open = self.paths[client][master].open.iter().copied();
         let oldest_id = open.find(|id| self.connections[*id].set == self.dialing);
         let oldest = oldest_id.map(|id| &self.connections[id]);
-        if oldest.is_some_and(Connection::may_have_moved) {
+        let (replaced_at, _) = self.new_servers[master];
+        if oldest.is_some_and(|oldest| oldest.may_have_moved() || oldest.dialled_at < replaced_at) {
             self.paths[client][master].address_check = Some(self.connections.len());
             return;
         }
@@ -60,11 +64,14 @@ impl Network {
     }
 
     /// Whether the client may check the address beside this connection: its server lacks replicas
-    /// (S13), or the address has led to another server (S14). `scenarios/failover/` limits those checks.
+    /// (S13), or the address has led to another server (S14).
     fn is_check_due(&self, id: usize) -> bool {
         let connection = &self.connections[id];
-        let (replaced_at, has_moved) = self.new_servers[connection.master];
-        has_moved || connection.dialled_at < replaced_at || connection.lacks_replicas
+        let (_, has_moved) = self.new_servers[connection.master];
+        let accepted = &self.paths[connection.client][connection.master].accepted;
+        let last_dial = accepted[connection.set as usize].last();
+        let is_due = last_dial.is_none_or(|(time, _)| now() >= *time + CHECK_INTERVAL);
+        has_moved || connection.lacks_replicas && is_due
     }
 
     pub(crate) fn replace_server(&mut self, master: usize, has_run_elsewhere: bool) {

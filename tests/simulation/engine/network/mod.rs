@@ -351,10 +351,14 @@ impl Network {
                 connection.has_replicas |= text.contains("repl_backlog_active:1");
                 connection.lacks_replicas |= text.contains("connected_slaves:0")
                     && (connection.has_replicas || !text.contains("master_replid2:0000"));
+                connection.has_replicas |= connection.lacks_replicas;
                 connection.had_late_handshake =
                     now() >= connection.dialled_at + self.connect_timeout;
             }
-            connection.unanswered.pop_front();
+            let sent = connection.unanswered.pop_front();
+            // The client can't tell for how long a server had hung before a probe was sent.
+            connection.has_unchecked_hang |= connection.lacks_replicas
+                && sent.is_some_and(|sent| now() >= sent + dial_limits::HANG / 2);
             let previous = connection.answered_at.replace(now());
             connection.has_unchecked_hang |=
                 previous.is_some_and(|at| now() >= at + dial_limits::HANG);
