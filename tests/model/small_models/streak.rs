@@ -200,6 +200,8 @@ impl Model for Streak {
     }
 }
 
+impl Explore for Streak {}
+
 #[test]
 fn s30_no_holder_can_tell_that_its_lease_was_passed_on() {
     Streak(None).holds();
