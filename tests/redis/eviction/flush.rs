@@ -1,5 +1,7 @@
 //! A flush counts as a restart (S13), in which holders reclaim their locks (S20).
 
+use std::cell::Cell;
+
 use redquorum::Redlock;
 
 use super::*;
@@ -105,12 +107,14 @@ async fn a_flush_of_another_database_changes_nothing() {
     drop(guard);
 }
 
-/// No server reports `SWAPDB`, and none reports a flush over RESP2.
+/// No server reports `SWAPDB`, and none reports a flush over RESP2. The first poll always reads the
+/// ledger, so the loss also comes after it.
 #[tokio::test]
 async fn s13_a_loss_that_the_server_does_not_report_is_noticed() {
-    let check = async |(arguments, command): (&[&str], &str)| {
+    let check = async |(arguments, command, polls): (&[&str], &str, u64)| {
         let server = Server::start_with(arguments).await;
         let redlock = connect(patient(short_quarantine([server.url()]))).await;
+        await_polls(&server, polls).await;
         let birth = async || -> Vec<String> { server.ask(&format!("ZRANGE {LEDGER} 0 0")).await };
         assert_contains!(birth().await[0], "begun:");
         server.run(command).await;
@@ -124,10 +128,35 @@ async fn s13_a_loss_that_the_server_does_not_report_is_noticed() {
         drop(redlock);
     };
     let cases = [
-        (&[][..], "SWAPDB 0 1"),
-        (&["--rename-command", "HELLO", ""], "FLUSHDB"),
+        (&[][..], "SWAPDB 0 1", 0),
+        (&[], "SWAPDB 0 1", 2),
+        (&["--rename-command", "HELLO", ""], "FLUSHDB", 0),
+        (&["--rename-command", "HELLO", ""], "FLUSHDB", 2),
     ];
     futures::future::join_all(cases.map(check)).await;
+}
+
+/// Waits until an idle client has sent this many `INFO`s, and returns how many `ZRANGE`s it has sent.
+async fn await_polls(server: &Server, polls: u64) -> u64 {
+    let (infos, reads) = (
+        server.calls(&["info"]).await,
+        server.calls(&["zrange"]).await,
+    );
+    // Each count is an `INFO` itself.
+    let own = Cell::new(1);
+    eventually("the client has polled", async || {
+        own.update(|count| count + 1);
+        server.calls(&["info"]).await >= infos + own.get() + polls
+    })
+    .await;
+    server.calls(&["zrange"]).await - reads
+}
+
+#[tokio::test]
+async fn p5_an_idle_client_of_a_server_with_one_database_reads_the_ledger_only_once() {
+    let server = Server::start().await;
+    let _redlock = connect(patient(short_quarantine([server.url()]))).await;
+    assert!(await_polls(&server, 3).await <= 1);
 }
 
 #[tokio::test]

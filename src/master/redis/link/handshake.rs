@@ -159,6 +159,8 @@ async fn start_session(
     let lost = link.last_connection();
     let address = dial.endpoint.name_in_redirects();
     facts.runs_scripts = found.capabilities.runs_scripts();
+    // A server accepts tracking over RESP2 too, but then pushes nothing. Wake-ups need RESP3.
+    facts.reports_flushes = found.capabilities.tracks_keys && found.capabilities.can_wake;
     let admission = async {
         tokio::try_join!(
             ping(&connection),

@@ -94,6 +94,8 @@ pub(crate) struct Info {
     /// The `maxmemory_policy`, for messages.
     pub(super) policy: Option<String>,
     pub(super) has_evicted: bool,
+    /// The number of the database that has keys, if exactly one has any.
+    pub(super) only_database: Option<u32>,
     /// The server has flushed or swapped a database. Only [`Self::ask_statistics`] finds that out.
     pub(super) has_flushed: bool,
     /// The server has swapped databases, or moved or restored keys. Known like `has_flushed`.
@@ -353,6 +355,10 @@ impl Info {
             let mut lines = commands.iter().filter_map(line);
             lines.any(|line| !line.starts_with("calls=0,"))
         };
+        let databases = fields
+            .keys()
+            .filter_map(|name| name.strip_prefix("db")?.parse().ok());
+        let databases: Vec<u32> = databases.collect();
         let peak_memory = number("used_memory_peak").or(number("used_memory"));
         let channels = number("pubsub_channels").filter(|channels| *channels > 0);
         let own_connections = channels.or(number("connected_clients"));
@@ -400,6 +406,7 @@ impl Info {
             },
             policy: policy.map(sanitize),
             has_evicted,
+            only_database: databases.first().copied().filter(|_| databases.len() == 1),
             has_flushed: has_run(&["flushdb", "flushall", "swapdb"]),
             has_moved_keys: has_run(&["swapdb", "move", "restore", "restore-asking", "debug"]),
             memory: number("maxmemory").or(peak_memory.filter(|_| has_evicted)),

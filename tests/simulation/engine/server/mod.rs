@@ -447,6 +447,10 @@ impl Server {
             Some(facade) => (&self.run_id[..2], facade.started),
             None => (&*self.run_id, self.started),
         };
+        let keyspace = match self.store.living(now).next() {
+            Some(_) => "db0:keys=1\r\n",
+            None => "",
+        };
         // No two clients share a channel.
         let channels = self.clients.values().flat_map(|client| &client.channels);
         format!(
@@ -456,7 +460,8 @@ impl Server {
              # Stats\r\npubsub_channels:{}\r\n\r\n\
              # Memory\r\n{}{}\r\n\
              # Persistence\r\nloading:{}\r\naof_enabled:{}\r\n\r\n\
-             # Replication\r\n{}",
+             # Replication\r\n{}\r\n\
+             # Keyspace\r\n{keyspace}",
             (now - self.replication.hidden_lead) * 1000,
             // Both are whole seconds of its clock.
             now / 1000 - started / 1000,

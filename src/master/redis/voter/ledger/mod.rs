@@ -6,8 +6,8 @@
 mod past;
 mod room;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ::redis::{Cmd, RedisResult, Value, cmd, from_redis_value};
@@ -24,6 +24,7 @@ use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::script::{BEGIN_LEDGER, TIDY_LEDGER};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::{Eligibility, LedgerParams, Protection};
+use crate::runtime::mutex::lock;
 use crate::runtime::random;
 use crate::settings::risk::Risk;
 
@@ -68,6 +69,8 @@ pub(super) struct Sighting {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LedgerFacts {
     pub(crate) runs_scripts: bool,
+    /// The server pushes a message to the connection when any database is flushed.
+    pub(crate) reports_flushes: bool,
     pub(super) past: Past,
     /// What this client has last seen on the same server.
     pub(super) last_seen: Sighting,
@@ -122,6 +125,8 @@ pub(crate) struct Ledger {
     /// The ledger had more expired copies than one script removes.
     had_backlog: bool,
     facts: LedgerFacts,
+    /// The server's only database with keys, if it had only one when a poll last read the birth.
+    read_in_database: Mutex<Option<u32>>,
     pub(crate) room: Room,
     /// About how many connections all clients of this library have to the server.
     pub(crate) clients: AtomicU32,
@@ -293,8 +298,17 @@ impl Ledger {
             || parse_birth(&connection.ask(read_start(&self.key)).await?) == self.birth)
     }
 
-    /// The periodic check, which also removes expired copies. A server does not report `SWAPDB`, and
-    /// reports a flush only over RESP3, so the birth is read on every server.
+    /// Whether a poll can spare the server a read of the birth. A flush would have been reported, and
+    /// after `SWAPDB` the ledger would show as a key of another database.
+    fn is_in_place(&self, info: &Info) -> bool {
+        let has_stayed = *lock(&self.read_in_database) == info.only_database;
+        has_stayed
+            && info.only_database.is_some()
+            && self.facts.reports_flushes
+            && !info.has_evicted
+    }
+
+    /// The periodic check, which also removes expired copies.
     pub(super) async fn is_unchanged(
         &self,
         connection: &Connection,
@@ -303,13 +317,15 @@ impl Ledger {
     ) -> RedisResult<bool> {
         self.record_poll(info);
         if eligibility.only_looks || !(self.heeds_copies || self.awaits_birth) {
-            if self.birth.is_none() {
+            if self.birth.is_none() || self.is_in_place(info) {
                 return Ok(true);
             }
             // A client that has not yet noticed a change of the policy may have written copies.
             let start = connection.ask(read_start(&self.key)).await?;
             let misses_copies = has_copies(&start) && !self.heeds_copies && !self.refuses_copies;
-            return Ok(parse_birth(&start) == self.birth && !misses_copies);
+            let is_unchanged = parse_birth(&start) == self.birth && !misses_copies;
+            *lock(&self.read_in_database) = info.only_database.filter(|_| is_unchanged);
+            return Ok(is_unchanged);
         }
         // Only a handshake replaces a birth, because it has the client's latest sighting.
         let mut facts = LedgerFacts {
