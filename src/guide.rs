@@ -42,7 +42,7 @@ pages! {
     settings, "docs/settings.md", "All settings, with their defaults.";
     specification, "docs/specification.md", "The exact rules of safety and progress, the protocol, and what the masters store.";
     troubleshooting, "docs/troubleshooting.md", "The most common messages, and what to do about each.";
-    tutorial, "docs/tutorial.md", "How a lock works, the terms, and the defaults. Start here.";
+    tutorial, "docs/tutorial.md", "How a lock works, and the terms. Start here.";
     usage, "docs/guide.md", "Kinds of lock, guards, errors, shutdown, running something once, hand-over, listing locks, and tests.";
 }
 

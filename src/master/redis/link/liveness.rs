@@ -3,7 +3,7 @@
 //! Callers report facts as [`Event`]s, and there is no I/O: `reconnect.rs` waits for the next
 //! [timeout](Liveness::timeout), then calls [`Liveness::tick`]. Whoever waits for a reply decides when
 //! it is overdue, and `route/budget.rs` may defer a dial. The periodic checks of an open connection
-//! have their own times, in `upkeep.rs` and `replicas/`.
+//! have their own times, in `upkeep.rs` and `address/`.
 //!
 //! A server is usually late because it is busy, and a handshake costs far more than a command. So a
 //! second connection, the *trial*, is dialled only after half a second of silence. The trial

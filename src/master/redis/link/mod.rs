@@ -1,7 +1,7 @@
 //! A *link* is the client's side of one master, and outlives that master's connections. Rounds put
 //! commands into the link's queue (`commands.rs`), and a task writes them out (`sender.rs`). The
 //! task in `supervisor.rs` opens connections (`reconnect.rs`, `handshake.rs`) and watches them
-//! (`upkeep.rs`, `silence.rs`, `address.rs`). The state machine in `liveness.rs` decides when to
+//! (`upkeep.rs`, `silence.rs`, `address/`). The state machine in `liveness.rs` decides when to
 //! *dial*, which means to open a connection. A *trial* is a dial made beside an open connection.
 //!
 //! # A slow server
@@ -21,7 +21,7 @@
 //!
 //! If a fixed address moves and nobody demotes the old primary, the only sign there is a replica
 //! that has stopped acknowledging. So a `Redlock` then dials the address again, for up to an hour.
-//! `replicas/schedule.rs` and `absence.rs` decide when. Like `Liveness` and `Budget`, they do no I/O.
+//! `address/schedule.rs` decides when. Like `Liveness` and `Budget`, it does no I/O.
 //!
 //! No client dials to find the cause of a fault. Only `redquorum status` dials each address of a
 //! host name, to compare the servers there (`query/host_name.rs`).
@@ -83,8 +83,7 @@ pub(crate) struct Link {
     pub(crate) first_connected: OnceLock<Instant>,
     queue: Mutex<SendQueue>,
     /// The current connection's reply timeout, in microseconds. The value is cached because every
-    /// round reads it. Looking it up in the state, together with a `CancellationToken` for a broken
-    /// session, costs 5 % of the throughput with 512 tasks.
+    /// round reads it.
     reply_timeout: AtomicU64,
     /// Notified when the liveness changes its state or its timeout, and when the oldest unanswered
     /// command of a silent connection changes.

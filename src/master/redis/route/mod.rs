@@ -5,7 +5,7 @@
 //! | `mod.rs` | a master as configured: at a fixed address, behind sentinels, or a slot of a cluster |
 //! | `discovery/`, `node.rs`, `peers.rs`, `cluster.rs` | asking sentinels or cluster nodes for the current primary |
 //! | `dialer.rs`, `dial_attempt.rs`, `endpoint.rs`, `resolver.rs` | opening a connection to any server |
-//! | `url.rs`, `pasted.rs`, `first_contact.rs` | parsing URLs, and explaining mistakes in them |
+//! | `url.rs`, `first_contact.rs` | parsing URLs, and explaining mistakes in them |
 //! | `budget.rs`, `timeouts.rs` | how often a server may be dialled, and how long a dial may take |
 //! | `credentials.rs`, `files.rs` | passwords and tokens, and the files that hold secrets |
 //! | `tls.rs`, `crypto.rs` | certificates, and the crypto provider of rustls |
