@@ -30,7 +30,18 @@ const HEAD: &str = "\
 async fn column(lock: Lock) -> Vec<(&'static str, String)> {
     let stalls = [(12, false), (60, false), (12, true)];
     let restarts = [(false, false), (true, false), (false, true), (true, true)];
-    let (start, stalls, restarts, cut_off, silent, failover, [crash, hang], scriptless, mixed) = tokio::join!(
+    let (
+        start,
+        stalls,
+        restarts,
+        cut_off,
+        silent,
+        failover,
+        [crash, hang],
+        scriptless,
+        mixed,
+        evicted,
+    ) = tokio::join!(
         three_start_with_their_server(lock).boxed_local(),
         join_all(stalls.map(|(seconds, has_replica)| stall(lock, seconds, has_replica))),
         join_all(restarts.map(|(keeps_data, has_replica)| restart(lock, keeps_data, has_replica))),
@@ -40,6 +51,7 @@ async fn column(lock: Lock) -> Vec<(&'static str, String)> {
         crash_or_hang(lock).boxed_local(),
         without_scripts(lock).boxed_local(),
         beside_old_clients(lock).boxed_local(),
+        eviction(lock).boxed_local(),
     );
     let [short_stall, long_stall, stall_with_replica] = &stalls[..] else {
         unreachable!()
@@ -126,6 +138,10 @@ async fn column(lock: Lock) -> Vec<(&'static str, String)> {
         ),
         ("the server forbids Lua scripts", &scriptless),
         ("your old `SET NX` code uses the same lock", &mixed),
+        (
+            "a full `volatile-lru` cache evicts your lock's key",
+            &evicted,
+        ),
     ];
     rows.map(|(name, cell)| (name, cell.clone())).into()
 }
@@ -168,5 +184,22 @@ fn the_manual_shows_rows_of_that_table() {
     let (_, excerpt) = page.split_once(HEAD).unwrap();
     for row in excerpt.lines().take_while(|row| !row.is_empty()) {
         assert!(OUTCOMES.lines().any(|line| line == row), "{row}");
+    }
+}
+
+/// The README leaves out the column of the port.
+#[test]
+fn the_readme_shows_rows_of_that_table() {
+    let without_port = |row: &str| {
+        let mut cells = Vec::from_iter(row.split('|'));
+        cells.remove(4);
+        cells.join("|")
+    };
+    let rows = Vec::from_iter(OUTCOMES.lines().map(without_port));
+    let page = include_str!("../../../../README.md");
+    let head = "| fault | `SET NX` | rslock 0.10 | redquorum |\n";
+    let (_, excerpt) = page.split_once(head).unwrap();
+    for row in excerpt.lines().take_while(|row| !row.is_empty()) {
+        assert!(rows.iter().any(|known| known == row), "{row}");
     }
 }

@@ -271,6 +271,19 @@ pub async fn failover(lock: Lock) -> String {
     scene.fate().await
 }
 
+/// A cache is full for a moment, and evicts all keys that have a TTL.
+pub async fn eviction(lock: Lock) -> String {
+    let server = start_server().await;
+    server.run("CONFIG SET maxmemory-policy volatile-lru").await;
+    server.run("CONFIG SET maxmemory 100mb").await;
+    let scene = Scene::start(lock, &server.url(), &server.url()).await;
+    server.run("CONFIG SET maxmemory 1").await;
+    let has_evicted = async || server.get(&key("job", TTLS[0])).await.is_none();
+    eventually("the key is evicted", has_evicted).await;
+    server.run("CONFIG SET maxmemory 100mb").await;
+    scene.fate().await
+}
+
 async fn time_to_live(server: &Server) -> Duration {
     Duration::from_millis(server.ask(&format!("PTTL {}", key("job", TTLS[0]))).await)
 }
