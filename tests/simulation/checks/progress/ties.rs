@@ -278,7 +278,12 @@ impl Tie {
             || exempt.excuse(Exemption::TieWithMasterTimeout, is_slow_tie);
         // A job also waits for masters beyond the quorum, and must keep its lock meanwhile.
         let lasted = ended.saturating_sub(attempts[attempts.len() - 1].began);
-        let waited = lasted.min(world.setting.marker_timeout()) * u32::from(self.job.is_some());
+        // A master that is still connecting is waited for too (S25).
+        let longest = world
+            .setting
+            .marker_timeout()
+            .max(world.setting.connect_timeout);
+        let waited = lasted.min(longest) * u32::from(self.job.is_some());
         let waited = exempt.allow(Exemption::WaitForOthers, waited);
         let timeouts = 1 + u32::from(may_restart) + waited.div_duration_f32(timeout) as u32;
         let serves = |master: &Master, quorum: &[usize], attempt: &Attempt| {

@@ -54,7 +54,7 @@ impl Network {
         if applies
             && let Some(id) = oldest_id
             && self.connections[id].may_only_be_slow(self.connect_timeout)
-            && !self.is_check_due(id)
+            && !self.take_check_at_interval(id)
             && !self.connections[id].take_check_after_hang()
         {
             let problem =
@@ -63,15 +63,17 @@ impl Network {
         }
     }
 
-    /// Whether the client may check the address beside this connection: its server lacks replicas
-    /// (S13), or the address has led to another server (S14).
-    fn is_check_due(&self, id: usize) -> bool {
-        let connection = &self.connections[id];
+    /// Whether the client may check the address beside this connection: its server lacks replicas, and
+    /// an interval is over (S13), or the address has led to an unrelated server (S14).
+    fn take_check_at_interval(&mut self, id: usize) -> bool {
+        let connection = &mut self.connections[id];
         let (_, has_moved) = self.new_servers[connection.master];
-        let accepted = &self.paths[connection.client][connection.master].accepted;
-        let last_dial = accepted[connection.set as usize].last();
-        let is_due = last_dial.is_none_or(|(time, _)| now() >= *time + CHECK_INTERVAL);
-        has_moved || connection.lacks_replicas && is_due
+        let interval_began = connection.checked_at.max(connection.dialled_at);
+        let is_due = connection.lacks_replicas && now() >= interval_began + CHECK_INTERVAL;
+        if is_due {
+            connection.checked_at = now();
+        }
+        is_due || has_moved
     }
 
     pub(crate) fn replace_server(&mut self, master: usize, has_run_elsewhere: bool) {

@@ -168,6 +168,8 @@ struct Connection {
     has_lost_ledger: bool,
     /// Its server may be a primary that can fail over, and lists no replica.
     lacks_replicas: bool,
+    /// When that was last the reason for a dial.
+    checked_at: Duration,
 }
 
 pub(crate) struct Packet {
