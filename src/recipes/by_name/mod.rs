@@ -60,7 +60,7 @@ use crate::{ExtendError, LockError, Redlock, ReleaseError};
 /// # Memory
 ///
 /// A held lock takes about 3 kB. With over 1 000 names, a lock that has not been extended and has a
-/// TTL of over 10 s shrinks to about 250 bytes plus its name, within about 10 s. The metrics then no longer count
+/// TTL of over 10 s shrinks to about 250 bytes if its name is short, within about 10 s. The metrics then no longer count
 /// it as held, and only the next call notices if its key was deleted. A lock does not shrink if the client has
 /// set [`survive_failover`](crate::Builder::survive_failover).
 #[derive(Clone)]
