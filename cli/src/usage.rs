@@ -6,6 +6,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory};
 
 use crate::Arguments;
+use crate::output::escape;
 
 const RUN: &str = "to run a program under a lock: redquorum run [OPTIONS] NAME -- PROGRAM";
 
@@ -113,7 +114,8 @@ fn is_command_line(argument: &str, kind: ErrorKind) -> bool {
 }
 
 /// Replaces a stray argument in clap's error with a placeholder. The argument may contain a
-/// password, if it is a quoted command line or the second URL in `--masters URL URL`.
+/// password, if it is a quoted command line or the second URL in `--masters URL URL`. Any other
+/// argument is escaped for the terminal.
 fn without_secrets(mut error: clap::Error) -> clap::Error {
     for kind in [
         ContextKind::InvalidArg,
@@ -132,6 +134,8 @@ fn without_secrets(mut error: clap::Error) -> clap::Error {
                 &mut error,
                 "pass all URLs in one argument: --masters URL,URL,URL",
             );
+        } else {
+            error.insert(kind, ContextValue::String(escape(text)));
         }
     }
     error

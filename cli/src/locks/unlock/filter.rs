@@ -29,13 +29,18 @@ pub struct HolderFilter {
 }
 
 impl HolderFilter {
-    /// Refuses an empty host, which an unset variable of a shell would give.
-    pub fn check(&self) -> Result<(), Exit> {
-        match self.host.as_deref() {
-            Some("") => Err(Exit::Usage(
-                "the host is empty; give it as `list` shows it; nothing was removed".to_owned(),
-            )),
-            _ => Ok(()),
+    /// Refuses an empty name, host or holder, which an unset variable of a shell would give.
+    pub fn check(&self, name: Option<&Name>) -> Result<(), Exit> {
+        let given = [
+            ("name", name.map(Name::as_bytes)),
+            ("host", self.host.as_deref().map(str::as_bytes)),
+            ("holder", self.holder.as_deref().map(str::as_bytes)),
+        ];
+        match given.into_iter().find(|(_, text)| *text == Some(b"")) {
+            Some((what, _)) => Err(Exit::Usage(format!(
+                "the {what} is empty; give it as `list` shows it; nothing was removed"
+            ))),
+            None => Ok(()),
         }
     }
 

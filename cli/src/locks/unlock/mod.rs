@@ -45,7 +45,7 @@ pub struct Unlock {
 
 impl Unlock {
     pub async fn run(&self, context: Context<'_>) -> Result<u8, Exit> {
-        self.filter.check()?;
+        self.filter.check(self.name.as_ref())?;
         match &self.name {
             Some(name) => self.unlock_one(name, context).await,
             None => self.unlock_many(context).await,
