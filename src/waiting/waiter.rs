@@ -128,7 +128,8 @@ impl<'a> Waiter<'a> {
             match place.turn().await {
                 Turn::HandedOver => return Some(Trigger::called_by(masters.every())),
                 Turn::Overdue => return Some(Trigger::Retry),
-                // The outage that this request has met may be long over.
+                // This task has just become the first of its process. If its last attempt found no
+                // quorum, that may be long ago, so it joins as if it had not tried yet.
                 Turn::MustJoin => (self.lacks_quorum, is_untried) = (false, true),
                 Turn::AlreadyHead => {}
             }

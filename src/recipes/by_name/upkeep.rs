@@ -80,7 +80,8 @@ pub(super) async fn run(shared: Arc<Shared>, mut masters: Arc<Masters>) {
     masters.watches.remove(&watch_id);
 }
 
-/// Finds the locks to forget, and those for the `wanted` chore. Also removes the acquisitions that need no longer be remembered.
+/// Finds the locks to forget, and those for the `wanted` chore. Also removes the acquisitions that
+/// need no longer be remembered.
 fn find_chores(
     shared: &Arc<Shared>,
     masters: &Arc<Masters>,

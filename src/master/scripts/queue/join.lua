@@ -88,7 +88,8 @@ local function advise_on_lock(queued)
   local owner, is_hold, first = owner_of(token), is_min_hold(token), next_ahead(queued)
   local until_expiry = math.min(left + 1, POLL_INTERVAL)
   if first == owner and not is_hold then
-    -- A holder that has queued stays first, and its release calls the next, unless it dies.
+    -- The holder is still first in the queue, so its release will call the next process. That process
+    -- also joins again when the key expires, because the holder may die.
     return {BEHIND, next_ahead(queued) and POLL_INTERVAL or until_expiry}
   end
   -- Any other holder must be told that there are waiters.
@@ -96,14 +97,15 @@ local function advise_on_lock(queued)
   if not first then
     return {is_hold and left < POLL_INTERVAL and HOLD_ENDS or will_call and FIRST or UNANNOUNCED, until_expiry}
   elseif is_hold and owner == process then
-    -- The holder's process has just made way for this one, which must learn when the hold ends.
+    -- The caller has left a minimum hold on the lock, and is now queued behind `first`. The hold ends
+    -- by expiry, which calls nobody, so `first` is told when that will be.
     tell(first, 'hold' .. left + 1 .. ':', KEYS[1])
   end
   return {BEHIND, POLL_INTERVAL}
 end
 
--- The release of a permit always calls. The first process checks when the minimum holds expire, and a
--- few of the other permits.
+-- All permits are held. A release calls the next process, but an expiry does not. So the first process
+-- is told to join again by the earliest expiry among the minimum holds and the first four permits.
 local function advise_on_permits(queued)
   if next_ahead(queued) then
     return {BEHIND, POLL_INTERVAL}

@@ -23,7 +23,8 @@ local function pass_on(queue, calls, number, rule)
   elseif state == SHARED then
     return is_lock and (copy or read_lock_end(key)) and call_next(queue, calls, key, 0, call_readers, false, process)
   end
-  -- Only the first process watches a key that no release will announce. It may be new to that role.
+  -- A process has left while the key is held. If that is a minimum hold or another library's lock, no
+  -- call will come. Only the first process watches such a key, and it may have just become first.
   local first = (is_min_hold(token) or not is_token(token)) and head(queue)
   if first then
     local left = is_lock and is_min_hold(token) and (copy and copy.life or redis.call('PTTL', key))

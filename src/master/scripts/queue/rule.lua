@@ -24,7 +24,8 @@
 local REACTION_TIME = 400
 -- Every poll joins again, so a queue that nobody has joined for this long is abandoned.
 local QUEUE_TTL = 10 * POLL_INTERVAL
--- Further readers are called as these leave the queue.
+-- So many readers are due at once, where the present holders count as one. Further readers are called
+-- as these leave the queue.
 local MOST_READERS = 64
 -- A writer that had a silent call must be told once the lock is free. A process is told of a call
 -- whose number differs from that of its last one, and a lock's number is 0.
@@ -129,7 +130,7 @@ local function record_in(pass, since, number)
   pass.has_recorded = true
 end
 
--- Like `call`, this returns whether the process keeps its place.
+-- Asks the next process to join again. Returns false if it is no longer subscribed, and must be dropped.
 local function remind(pass, number)
   record_in(pass, pass.now, 1024 + number)
   pass.has_reminded = true
@@ -142,7 +143,8 @@ local function call(pass, number, is_silent)
   local is_news = not earlier or not earlier.is_reminder and earlier.number ~= recorded
   local left = earlier and earlier.time + REACTION_TIME - pass.now or REACTION_TIME
   if left <= 0 and earlier.is_reminder then
-    -- If it was only frozen, this message makes it try when it wakes up, and then join again.
+    -- The process has ignored its reminder, and is dropped. It may only be frozen, so it gets a last
+    -- call, which makes it try or join again when it wakes up.
     tell(pass.process, 'free:', pass.room.keys[number])
     return false
   end
@@ -212,7 +214,8 @@ local function call_for_permits(pass)
     local number = earlier and is_free[earlier.number] and earlier.number or pick()
     if not number then
       if next(is_free) then
-        -- The free permits are left to later processes until the caller's patience is over.
+        -- Permits are free, but later processes have just been called for them. Their attempts would
+        -- probably win, so the caller is told to join again when its patience is over.
         pass.other, pass.wait = pass.process, math.min(pass.wait, caller.patience)
       end
       break
@@ -230,7 +233,8 @@ local function call_for_permits(pass)
   end
 end
 
--- After one unresponsive process, more may follow. All that are ahead of the caller get their time at once.
+-- A process has ignored its call, and others ahead of the caller may be unresponsive too. They are all
+-- reminded now, so that the caller does not wait for their reaction times one after the other.
 local function remind_those_ahead(pass)
   while pass.process and pass.process ~= pass.caller.process do
     local earlier = pass.calls[pass.process]
