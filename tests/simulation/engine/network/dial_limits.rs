@@ -55,7 +55,7 @@ impl Network {
             && let Some(id) = oldest_id
             && self.connections[id].may_only_be_slow(self.connect_timeout)
             && !self.take_check_at_interval(id)
-            && !self.connections[id].take_check_after_hang()
+            && !self.take_check_after_hang(id)
         {
             let problem =
                 format!("P5: c{client} dials m{master} after less than {SILENCE:?} of silence");
@@ -74,6 +74,13 @@ impl Network {
             connection.checked_at = now();
         }
         is_due || has_moved
+    }
+
+    /// Whether a hang is the reason for a dial beside this connection. It excuses only one.
+    fn take_check_after_hang(&mut self, id: usize) -> bool {
+        let connection = &self.connections[id];
+        let path = &mut self.paths[connection.client][connection.master];
+        connection.has_replicas && mem::take(&mut path.has_unchecked_hang[connection.set as usize])
     }
 
     pub(crate) fn replace_server(&mut self, master: usize, has_run_elsewhere: bool) {
@@ -126,11 +133,6 @@ impl Network {
 impl Connection {
     fn may_have_moved(&self) -> bool {
         self.has_refused || self.has_replicas && self.had_late_handshake
-    }
-
-    /// Whether a hang is the reason for a dial. It excuses only one.
-    fn take_check_after_hang(&mut self) -> bool {
-        self.has_replicas && mem::take(&mut self.has_unchecked_hang)
     }
 
     fn may_only_be_slow(&self, connect_timeout: Duration) -> bool {

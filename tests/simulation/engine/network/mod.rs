@@ -123,6 +123,9 @@ impl Flaw {
 struct Path {
     /// The last connection that was dialled beside one whose address may have moved.
     address_check: Option<usize>,
+    /// By set: the client has seen a hang, which is a reason for one check of the address if there are
+    /// replicas. The set's next connection inherits that.
+    has_unchecked_hang: [bool; 2],
     flaw: Flaw,
     /// The connections that the client has not closed.
     open: Vec<usize>,
@@ -162,8 +165,6 @@ struct Connection {
     /// Together, these two are a reason to check whether the address has moved.
     has_replicas: bool,
     had_late_handshake: bool,
-    /// The client has seen a hang, which is a reason for one such check if there are replicas.
-    has_unchecked_hang: bool,
     /// The server has lost its ledger, so the client replaces this connection.
     has_lost_ledger: bool,
     /// Its server may be a primary that can fail over, and lists no replica.
@@ -359,11 +360,12 @@ impl Network {
             }
             let sent = connection.unanswered.pop_front();
             // The client can't tell for how long a server had hung before a probe was sent.
-            connection.has_unchecked_hang |= connection.lacks_replicas
+            let may_have_hung = connection.lacks_replicas
                 && sent.is_some_and(|sent| now() >= sent + dial_limits::HANG / 2);
             let previous = connection.answered_at.replace(now());
-            connection.has_unchecked_hang |=
-                previous.is_some_and(|at| now() >= at + dial_limits::HANG);
+            let has_hung = previous.is_some_and(|at| now() >= at + dial_limits::HANG);
+            let path = &mut self.paths[connection.client][connection.master];
+            path.has_unchecked_hang[connection.set as usize] |= has_hung || may_have_hung;
         }
         if is_refusal {
             for open in &self.paths[connection.client][connection.master].open {
