@@ -350,7 +350,8 @@ impl Network {
             }
             let refusals = ["LOADING", "NOREPLICAS", "OOM", "READONLY"];
             is_refusal = refusals.iter().any(|code| text.contains(code));
-            if connection.ready_at.is_none_or(|time| time >= now()) {
+            let is_in_handshake = connection.in_use_since.is_none();
+            if is_in_handshake || connection.ready_at.is_none_or(|time| time >= now()) {
                 connection.has_replicas |= text.contains("repl_backlog_active:1");
                 connection.lacks_replicas |= text.contains("connected_slaves:0")
                     && (connection.has_replicas || !text.contains("master_replid2:0000"));
