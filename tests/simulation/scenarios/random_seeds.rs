@@ -313,7 +313,8 @@ fn all_promises_hold_and_the_seeds_reach_every_wanted_event() {
     // A fair request joins twice as a minimum hold ends, each time before all masters have replied.
     let ending_holds = [877];
     // A client's second connection checks a replaced server, and a check at intervals follows a trial.
-    let address_checks = [322, 711];
+    // A slow handshake shows that replicas are lacking, and a lost check is repeated.
+    let address_checks = [322, 711, 916, 1565, 1888];
     // The quorum fails while a job waits for masters that are still connecting.
     let slow_connects = [584];
     let seeds = (0..150)

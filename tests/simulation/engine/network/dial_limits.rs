@@ -34,18 +34,17 @@ impl Network {
             return;
         }
         // A check that has found another server makes the client's other set check once too.
-        let has_moved = |id: &mut usize| {
-            let check = &self.connections[*id];
+        let has_moved = |id: usize| {
+            let check = &self.connections[id];
             check.set != self.dialing && check.answered_at.is_some()
         };
-        if self.paths[client][master]
-            .address_check
-            .take_if(has_moved)
-            .is_some()
-        {
-            // If this set's server is gone, its check finds another server too.
-            if oldest.is_some_and(|oldest| oldest.closed_by_master || oldest.flaw.loses()) {
-                self.paths[client][master].address_check = Some(self.connections.len());
+        let path = &mut self.paths[client][master];
+        if path.address_check.is_some_and(has_moved) {
+            // A check that is lost or held up on its way is repeated.
+            if !(path.flaw.loses() || path.flaw.held) {
+                // If this set's server is gone, its check finds another server too.
+                let is_gone = oldest.is_some_and(|each| each.closed_by_master || each.flaw.loses());
+                path.address_check = is_gone.then_some(self.connections.len());
             }
             return;
         }
