@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::error::as_text;
-use crate::runtime::log::log;
+use crate::runtime::log::{SpanSlot, log};
 use crate::settings::timing::LEADER_POLL;
 use crate::{
     Fenced, FencedGuard, Guard, HoldError, Holder, Inspection, LeaseHandle, LockError, Redlock,
@@ -279,13 +279,16 @@ impl Election {
         leading.await
     }
 
+    /// The leader does not wait for this line, which would keep its spans open until it is written.
     fn log_term(&self, term: Option<u64>) {
-        log!(
-            INFO,
-            resource = as_text(&self.request.resource),
-            term = term.unwrap_or_default(),
-            "this process is the new leader"
-        );
+        SpanSlot::outside_spans().around(|| {
+            log!(
+                INFO,
+                resource = as_text(&self.request.resource),
+                term = term.unwrap_or_default(),
+                "this process is the new leader"
+            )
+        });
     }
 
     /// Returns the current leader, or `None` if no quorum of masters agrees on a leader. A master

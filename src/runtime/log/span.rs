@@ -50,6 +50,11 @@ impl SpanSlot {
         lock(&self.0).clone()
     }
 
+    /// A slot for lines that belong to none of the program's spans, and so keep none of them open.
+    pub(crate) fn outside_spans() -> Self {
+        Self(Arc::new(Mutex::new(Some(Span::none()))))
+    }
+
     /// Calls `log`, whose lines then use this slot's span and that span's subscriber.
     pub(crate) fn around(&self, log: impl FnOnce()) {
         if ending::is_thread_ending() {
