@@ -119,7 +119,8 @@ async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Resul
         };
         if let Ok(woken_at) = timeout(pause, woken).await {
             masters.active.record_running(woken_at.unwrap_or(began));
-            // On a busy runtime, several waves may have been woken before the first of them ran.
+            // On a busy runtime, several waves may be woken before any of them runs. They can form
+            // a new crowd, so check again.
             if !waits_for_crowd() {
                 masters.gate.record_passed();
                 return Ok(());
@@ -178,13 +179,14 @@ async fn until_wave_is_answered(masters: &Masters, woken: usize, passed_before: 
     worst_lag
 }
 
-/// Whether the next wave must wait, because half a wave is active and does not seem idle.
+/// Whether the next wave must wait for earlier requests: at least half of [`LARGEST_WAVE`] have no
+/// result yet, and [`until_crowd_has_thinned`] has not marked them as idle.
 fn is_crowd_at_work(masters: &Masters) -> bool {
     is_crowded(masters, LARGEST_WAVE / 2) && !masters.active.are_idle()
 }
 
-/// Also returns if the crowd makes no progress, and then marks it as idle. Requests that go ahead of
-/// the crowd meanwhile say nothing about its progress.
+/// Waits while [`is_crowd_at_work`]. If none of its requests ends for a while, marks the crowd as
+/// idle and returns. Requests that go ahead of the crowd meanwhile do not count as progress.
 async fn until_crowd_has_thinned(masters: &Masters, mut passed: usize) {
     let Masters { active, gate, .. } = masters;
     let (mut watched, mut changed) = (active.watched(), Instant::now());

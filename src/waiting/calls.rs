@@ -31,10 +31,10 @@ pub(super) struct Heard {
     calls: SmallVec<[Call; 5]>,
     /// The masters whose message may not mean that it is this request's turn.
     doubtful: MasterSet,
-    /// The masters for whose call a report of a change stands in.
+    /// The masters that count as having called, because the key was reported to have changed.
     reported: MasterSet,
     is_fair: bool,
-    /// The time since a quorum had answered.
+    /// The time since a quorum answered the last join.
     elapsed: Duration,
 }
 

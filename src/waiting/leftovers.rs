@@ -206,7 +206,7 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Also returns the masters that keep the request from deciding, with their faults.
+    /// Returns what the keys show, and the faults of the masters that prevent a decision.
     async fn find_evidence(&self) -> (Evidence, Vec<(usize, Fault)>) {
         let mut reading = self.read().await;
         // A read does not queue behind lock commands, so it may have overtaken the releases of the

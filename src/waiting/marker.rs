@@ -29,8 +29,8 @@ async fn has_run(lock: &Target<'_>, mut marker: Marker, progress: &WaitProgress)
     matches!(Box::pin(is_committed).await, Ok(true))
 }
 
-/// Returns when the job is found to have run, which a committed *marker* key shows. Poll this
-/// future in the same task as the lock request, and after it.
+/// Returns when a committed marker shows that the job has run. Poll this future in the same task as
+/// the lock request, and after it.
 ///
 /// Once the lock request has queued, this future reads the marker once. After that, the first of
 /// the lock's waiters in this process polls the markers for all of them.

@@ -160,9 +160,8 @@ pub(crate) async fn acquire<C: Contender>(
         Access::OneOf(_) => (None, !masters.local_queues.is_contended(key)),
     };
     let mut refused = None;
-    // A request with a limited number of attempts makes the first attempt at once, even if other
-    // tasks are ahead. But if the user has also set the backoff, `skip_attempt` may count that
-    // attempt without sending it, so that the request does not overtake those tasks.
+    // A request with limited attempts makes the first at once, even if other tasks are ahead. But a
+    // paced request may skip that attempt, so as not to overtake them (`paced.rs`).
     let mut tries_now =
         (is_first || progress.limits.has_attempt_limit()) && !progress.limits.is_fair;
     if tries_now
@@ -259,10 +258,9 @@ pub(crate) async fn explain_refusal(
     progress: &WaitProgress,
     error: LockError,
 ) -> LockError {
-    // Decide whether the error should name the holder by its `owner` label. Finding the label takes
-    // a read of the lock's key, or of several permits' keys. After a wait, that read adds little time,
-    // so it is always made. A request that does not wait makes the read only if it is not for a
-    // permit, and only if the request or its client has set a label itself.
+    // To name the holder by its `owner` label, the error needs a read of the lock's key, or of
+    // several permits' keys. After a wait, that adds little time. A request that does not wait
+    // reads only if it is not for a permit, and it or its client has set a label itself.
     let has_labels = contender.target().has_chosen_label();
     let has_one_key = !matches!(contender.access(), Access::OneOf(_));
     let wants_label = !progress.limits.is_immediate() || has_labels && has_one_key;

@@ -22,9 +22,8 @@ use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
 
-/// Waits until the backoff `pause` ends or the lock is found free. If another request is ahead when
-/// the pause ends, the attempt may be counted without being sent. The next pause then follows at
-/// once.
+/// Waits until `pause` ends or the lock is found free. If another request is ahead when the pause
+/// ends, [`skip_attempt`] may use up one of the limited attempts, and begin the next pause.
 pub(super) async fn until_next_attempt(
     mut pause: PacedPause,
     contender: &impl Contender,
@@ -64,8 +63,8 @@ pub(super) fn continue_pause(refused: &mut Option<LockError>, progress: &WaitPro
     }
 }
 
-/// If the request is queued behind another request, counts an attempt without sending it, and
-/// returns the backoff that now begins. Returns `None` if the attempt must be sent.
+/// If the request is queued behind another, uses up an attempt without sending it, and returns the
+/// backoff that now begins. Returns `None` if the attempt must be sent.
 pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<PacedPause> {
     // A request that has made no attempt yet comes here only if other tasks are known to be ahead.
     let is_behind = progress.attempts() == 0 || progress.is_behind_others();

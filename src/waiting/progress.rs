@@ -51,18 +51,16 @@ struct RetryState {
     /// quorum or come too late since.
     is_admitted: bool,
     active: Option<Active>,
-    /// How many attempts have failed, including those that were counted without being sent.
+    /// How many attempts have failed, or were skipped (`paced.rs`).
     attempts: u32,
     /// How much the default wait was lengthened, to outlast a quarantine.
     extra_wait: Duration,
     /// The least time from the last refusal until a quorum is possible, because restarted masters
     /// may not vote yet (S13). Zero if that was not the cause of the refusal.
     min_time_until_quorum: Duration,
-    /// Measures for how long the attempts have found no quorum, so that the request can give up
-    /// after its `max_outage`.
+    /// Measures how long the attempts have found no quorum, for the limit `max_outage`.
     outage: OutageLimit,
-    /// The backoff from the last failed attempt to the next attempt. `None` before the first
-    /// failure, and always unless the user has set both the number of attempts and the backoff.
+    /// The backoff since the last failed attempt. Only a paced request has one (`paced.rs`).
     pause: Option<PacedPause>,
     /// Another request was ahead, in the local queue or the master's, when this request last
     /// looked.
@@ -186,12 +184,11 @@ impl WaitProgress {
         Ok(())
     }
 
-    /// Counts an attempt without sending it, and returns the backoff that now begins. Only a
-    /// request whose number of attempts and backoff the user has set can skip attempts
-    /// (`paced.rs`).
+    /// Uses up one attempt of a paced request without sending it, and returns the backoff that now
+    /// begins (`paced.rs`).
     ///
-    /// Returns `None` if the attempt must be sent: the request can't skip attempts, this attempt is
-    /// the last one, or the previous attempt failed for a reason other than a busy lock.
+    /// Returns `None` if the attempt must be sent: the request is not paced, this attempt is the
+    /// last one, or the previous attempt failed for a reason other than a busy lock.
     pub(super) fn record_skipped_attempt(&self) -> Option<PacedPause> {
         let is_over = self.left().is_zero();
         let mut state = lock(&self.state);
@@ -331,8 +328,7 @@ impl WaitProgress {
         lock(&self.state).is_behind_others = is_behind;
     }
 
-    /// The backoff that began at the last failed attempt, and may be over by now. Always `None`
-    /// unless the user has set both the number of attempts and the backoff.
+    /// The backoff of a paced request since its last failed attempt. It may be over by now.
     pub(super) fn pause(&self) -> Option<PacedPause> {
         lock(&self.state).pause
     }
@@ -390,7 +386,7 @@ impl WaitProgress {
         lock(&self.state).met_half_written
     }
 
-    /// How many attempts have failed, including those that were counted without being sent.
+    /// How many attempts have failed, or were skipped (`paced.rs`).
     pub(crate) fn attempts(&self) -> u32 {
         lock(&self.state).attempts
     }

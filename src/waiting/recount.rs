@@ -31,9 +31,8 @@ pub(crate) async fn classify_refusal(
     refused
 }
 
-/// Waits for more votes on the failed attempt, and updates the report in `refused`. `claim` holds
-/// that attempt's key and token, and collects the masters' replies. The wait normally ends at most
-/// one round timeout after the attempt was sent.
+/// Waits for more votes on the failed attempt `claim`, and updates the report in `refused`. The
+/// wait normally ends at most one round timeout after the attempt was sent.
 async fn recount(claim: &mut Claim, mut refused: LockError, progress: &WaitProgress) -> LockError {
     let limit = progress.round_timeout(claim.masters(), claim.ttl().as_duration());
     let (LockError::Taken { needed, report, .. } | LockError::NoQuorum { needed, report, .. }) =

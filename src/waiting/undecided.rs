@@ -21,8 +21,7 @@ use crate::round::read::{self, Copies, Reading, View};
 use crate::runtime::random;
 use crate::settings::timing::{LONGEST_TIE, SHORT_TIMEOUT, TIE_PAUSE};
 
-/// Limits and spaces the retries of a request that does not wait for a holder. Such a request
-/// repeats only *undecided* attempts, which have not shown whether the lock is free.
+/// Limits and spaces the repeats of undecided attempts, for a request that does not wait.
 #[derive(Default)]
 pub(crate) struct UndecidedRetries {
     /// When the first undecided attempt failed. The time limit for retries counts from then.

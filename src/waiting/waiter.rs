@@ -197,7 +197,8 @@ impl<'a> Waiter<'a> {
             Access::OneOf(permits) => (permits, tasks.clamp(1, FreeKeys::CAPACITY) as u8),
             Access::Exclusive | Access::Shared => (0, 0),
         };
-        // A rival's call and its attempt take a round trip, which may be longer than this process's.
+        // A later process that was called for a permit gets this long to take it. That needs a
+        // round trip, which may be longer for that process than for this one.
         let patience = (2 * self.round_trip).min(REACTION_TIME) * u32::from(permits > 0);
         let is_reader = self.access == Access::Shared;
         let join = Join {

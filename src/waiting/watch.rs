@@ -18,7 +18,8 @@ use crate::settings::timing::{WATCH_BURST, WATCH_INTERVAL};
 const POLLS_PER_WATCH: u32 = 10;
 
 pub(super) struct Watch {
-    /// When the masters are asked again, in case a connection has broken. Each time adds an interval.
+    /// When the masters are asked again, in case a connection has broken. Each renewal moves this
+    /// time on by one interval.
     renewal: Instant,
     /// The command whose report is awaited. It is sent only while this value lives.
     awaited: Option<Box<Replies>>,

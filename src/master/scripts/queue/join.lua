@@ -1,6 +1,6 @@
 -- Adds a process to the queue of a lock or a semaphore, and calls those that are due. Uses rule.lua.
 -- KEYS: the lock, or all permits; then the queue and its calls. ARGV[1]: the process; ARGV[2]: its
--- score; ARGV[3]: how many permits it can use, or 0 for a lock; ARGV[4]: its patience.
+-- score; ARGV[3]: how many permits it can use, or 0 for a lock; ARGV[4]: `patience` (see call_due).
 -- Returns one of these (`Advice` in src/master/queue.rs):
 -- {0, number, ...}: the process is due, and these keys are free for it.
 -- {1, milliseconds}: it is first, and should join again after this time unless it is called.
@@ -13,8 +13,9 @@ local process, arrival, wanted = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
 local count = #KEYS - 2
 local room = {queue = KEYS[count + 1], calls = KEYS[count + 2], keys = {}, free = {}}
 
--- The copy of a key that was evicted. The server may be out of memory then, and a waiter that it keeps
--- out of the queue would poll. It allows the ZADD below after this write.
+-- Returns the copy of an evicted key. A server that evicts may be out of memory, and then refuses
+-- the ZADD below unless the script has already written. So this makes a write that changes nothing,
+-- or the waiter would be kept out of the queue and have to poll.
 local has_written = false
 local function copy_of(key)
   local copy = evicted(key, 1)[1]

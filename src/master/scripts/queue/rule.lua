@@ -24,8 +24,8 @@
 local REACTION_TIME = 400
 -- Every poll joins again, so a queue that nobody has joined for this long is abandoned.
 local QUEUE_TTL = 10 * POLL_INTERVAL
--- So many readers are due at once, where the present holders count as one. Further readers are called
--- as these leave the queue.
+-- At most this many reading processes are due at once, or one fewer if the lock is already shared.
+-- Further readers are called as these leave the queue.
 local MOST_READERS = 64
 -- A writer that had a silent call must be told once the lock is free. A process is told of a call
 -- whose number differs from that of its last one, and a lock's number is 0.
@@ -137,7 +137,8 @@ local function remind(pass, number)
   return tell(pass.process, 'join:', pass.room.keys[number])
 end
 
--- Returns whether the process keeps its place. A silent call only starts its time to react.
+-- Calls the next process, and returns whether it keeps its place. A silent call only starts the
+-- REACTION_TIME, after which the process is reminded.
 local function call(pass, number, is_silent)
   local earlier, recorded = pass.calls[pass.process], is_silent and SILENT or number
   local is_news = not earlier or not earlier.is_reminder and earlier.number ~= recorded
@@ -214,13 +215,13 @@ local function call_for_permits(pass)
     local number = earlier and is_free[earlier.number] and earlier.number or pick()
     if not number then
       if next(is_free) then
-        -- Permits are free, but later processes have just been called for them. Their attempts would
-        -- probably win, so the caller is told to join again when its patience is over.
+        -- Permits are free, but later processes have just been called for them. The caller gives
+        -- their attempts `patience` milliseconds to arrive, and then joins again.
         pass.other, pass.wait = pass.process, math.min(pass.wait, caller.patience)
       end
       break
     elseif earlier and not room.keys[earlier.number] then
-      -- It was called for a permit that this script was not given.
+      -- The process was called for a permit that this script was not given.
       advance(pass)
     elseif offer(pass, number) then
       is_free[number] = nil
