@@ -61,7 +61,9 @@ pub(super) struct Schedule {
 /// A check that was brought forward.
 #[derive(Clone, Copy)]
 struct EarlyCheck {
-    /// The address may have moved until this time, so an earlier dial is of no use.
+    /// When the first loss or hang that awaits this check was recorded.
+    owed_since: Instant,
+    /// The address may have moved until this time, so an earlier dial does not replace this check.
     as_of: Instant,
     deadline: Instant,
 }
@@ -96,25 +98,39 @@ impl Schedule {
             return;
         }
         let counted = now + REPLICA_SILENT_AFTER + REDIAL_SILENT_AFTER;
-        // The checks of a large fleet can cause the next hang, so they must not follow every hang.
-        let used_up = self.used_up_until.map_or(Duration::ZERO, |end| end - now);
-        let allowed = now + used_up.saturating_sub(fleet.interval() * (EARLY_CHECKS_IN_A_ROW - 1));
         let deadline = (began + LAST_ADDRESS_CHECK_INTERVAL).max(counted);
-        self.bring_forward(now, deadline.max(allowed));
+        self.bring_forward(now, self.postpone(deadline, fleet));
+    }
+
+    /// The checks of a large fleet can cause the next hang, so they must not follow every hang.
+    fn postpone(&self, deadline: Instant, fleet: Fleet) -> Instant {
+        let ahead = self
+            .used_up_until
+            .map_or(Duration::ZERO, |end| end - deadline);
+        deadline + ahead.saturating_sub(fleet.interval() * (EARLY_CHECKS_IN_A_ROW - 1))
     }
 
     fn bring_forward(&mut self, as_of: Instant, deadline: Instant) {
-        let deadline = self
-            .early
-            .map_or(deadline, |early| early.deadline.min(deadline));
-        self.early = Some(EarlyCheck { as_of, deadline });
+        let (owed_since, deadline) = self.early.map_or((as_of, deadline), |early| {
+            (early.owed_since, early.deadline.min(deadline))
+        });
+        self.early = Some(EarlyCheck {
+            owed_since,
+            as_of,
+            deadline,
+        });
     }
 
     /// Records that a dial which `began` at this time has found the same server.
     pub(super) fn record_check(&mut self, began: Instant, fleet: Fleet) {
-        if self.early.take_if(|early| early.as_of <= began).is_some() {
-            let used_up_until = self.used_up_until.map_or(began, |end| end.max(began));
-            self.used_up_until = Some(used_up_until + fleet.interval());
+        let Some(early) = self.early.take_if(|early| early.owed_since <= began) else {
+            return;
+        };
+        let used_up_until = self.used_up_until.map_or(began, |end| end.max(began));
+        self.used_up_until = Some(used_up_until + fleet.interval());
+        // The dial has run into another hang, which needs a check of its own.
+        if began < early.as_of {
+            self.bring_forward(early.as_of, self.postpone(early.deadline, fleet));
         }
     }
 
@@ -130,7 +146,7 @@ impl Schedule {
 
     /// If an early check is due, returns the time after which its dial must begin.
     pub(super) fn early_check(&self, now: Instant, fleet: Fleet) -> Option<Instant> {
-        let EarlyCheck { as_of, deadline } = self.early?;
+        let (as_of, deadline) = self.early.map(|early| (early.as_of, early.deadline))?;
         let due = match self.lacking_since {
             Some(_) => as_of + (deadline - as_of).mul_f64(fleet.jitter),
             // A count may still make the check needless.

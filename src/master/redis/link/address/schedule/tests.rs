@@ -129,3 +129,21 @@ fn p5_only_a_large_fleet_delays_its_checks_and_only_from_the_fourth_hang_on() {
         assert_eq!(delays, expected);
     }
 }
+
+#[test]
+fn p5_a_check_that_runs_into_the_next_hang_counts_towards_the_three() {
+    let (mut now, last) = (Instant::now(), fleet(2_000, 1.0));
+    let mut schedule = counted(now, &[]);
+    schedule.record_hang(now + 2 * SECOND, now, last);
+    now += 2 * SECOND;
+    let delays = [(); 5].map(|()| {
+        let delay = early_check(&schedule, now, last).expect("the last dial was too early");
+        let dialled = now + SECOND * delay;
+        now = dialled + 8 * SECOND;
+        schedule.record_hang(now, dialled, last);
+        // Each tick reports the last check again.
+        (0..3).for_each(|_| schedule.record_check(dialled, last));
+        delay
+    });
+    assert_eq!(delays, [10, 0, 0, 76, 92]);
+}
