@@ -11,8 +11,8 @@ pub(crate) struct Summary {
     pub(crate) lease: Lease,
     pub(crate) ttl: Ttl,
     granted: MasterSet,
-    /// When the last grant arrived. For the others, this time is too late, which can only forbid a
-    /// reclaim (S20).
+    /// When the first grant arrived. All servers that granted the lock had taken over by then, so any
+    /// later takeover needs a reclaim (S20).
     arrived: Moment,
 }
 
@@ -33,13 +33,15 @@ impl LockRecord {
             lease,
             ttl: self.ttl,
             granted,
-            arrived: arrivals.max()?,
+            arrived: arrivals.min()?,
         };
         let is_plain = lease == self.first_lease && self.longest_key_ttl == self.ttl;
         let is_settled = self.repairable(view, now).is_empty()
             && self.reclaimable(view, now).is_empty()
             && self.rows.iter().all(|row| !row.is_request_unanswered);
-        (self.is_active() && is_plain && !self.has_margin && is_settled).then_some(summary)
+        let mut takeovers = granted.iter().filter_map(|master| view.takeover(master));
+        let is_exact = !self.has_margin && takeovers.all(|each| each.at < summary.arrived);
+        (self.is_active() && is_plain && is_exact && is_settled).then_some(summary)
     }
 }
 
@@ -60,5 +62,67 @@ impl Summary {
         }
         record.record_win(self.lease);
         record
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::{Age, Drift, Quarantine, Quorum, Takeover};
+
+    /// Two masters, of which the first has restarted at this second, if at all.
+    struct Restarted(Option<u64>);
+
+    impl MastersView for Restarted {
+        fn quorum(&self) -> Quorum {
+            Quorum::majority(2).unwrap()
+        }
+        fn drift(&self) -> Drift {
+            Drift::default()
+        }
+        fn quarantine(&self) -> Quarantine {
+            Quarantine::of(Duration::from_secs(10))
+        }
+        fn takeover(&self, master: usize) -> Option<Takeover> {
+            let second = self.0.filter(|_| master == 0)?;
+            Some(Takeover::new(
+                Age::since(at(second)),
+                Duration::ZERO,
+                at(20),
+            ))
+        }
+        fn is_reachable(&self, _: usize) -> bool {
+            true
+        }
+        fn can_vote(&self, _: usize) -> bool {
+            true
+        }
+    }
+
+    fn at(second: u64) -> Moment {
+        Moment::from_origin(Duration::from_secs(second))
+    }
+
+    fn summary(grants: [u64; 2], view: &Restarted) -> Option<Summary> {
+        let ttl = Ttl::new(Duration::from_secs(90)).unwrap();
+        let (mut record, lease) = (
+            LockRecord::new(2, at(0), ttl, ttl, false),
+            Lease::until(at(89)),
+        );
+        for (master, arrived) in grants.map(at).into_iter().enumerate() {
+            let margin = Duration::ZERO;
+            record.record_take(master, TakeStatus::Granted { arrived, margin });
+        }
+        record.record_win(lease);
+        record.summary(view, lease, at(20))
+    }
+
+    #[test]
+    fn s20_a_restart_between_two_grants_belongs_to_the_right_one() {
+        let restarted = Restarted(Some(2));
+        let unaware = summary([1, 3], &Restarted(None)).unwrap().record(2);
+        assert_eq!(unaware.reclaimable(&restarted, at(20)), MasterSet::first(1));
+        assert!(summary([3, 1], &restarted).is_none());
+        assert!(summary([3, 4], &restarted).is_some());
     }
 }

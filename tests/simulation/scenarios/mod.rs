@@ -2,6 +2,7 @@
 //! checks find bugs. The others script cases that few seeds reach.
 
 mod acquire;
+mod by_name;
 mod cancellation;
 mod connect;
 mod connection;

@@ -30,7 +30,7 @@ pub(crate) const STALE: &str = "0123456789ab0123456789ab81238567890123456789";
 const SECTION: u64 = 16_000;
 
 /// The primary `m0` and its replica `m1`, behind an endpoint.
-fn endpoint(needs_replica: bool) -> Simulation {
+pub(crate) fn endpoint(needs_replica: bool) -> Simulation {
     let is_wanted =
         |plan: &Plan| plan.route == Route::Endpoint && plan.needs_replica == needs_replica;
     let sim = Simulation::new(Setting {
@@ -57,21 +57,21 @@ fn hold(sim: &mut Simulation, client: usize, is_shared: bool) -> Receiver<bool> 
     })
 }
 
-/// After a second `m1` is promoted without `r0`, and the endpoint leads there.
-fn promote(sim: &mut Simulation) {
-    sim.run_until(1_000);
+/// At this time `m1` is promoted without any lock, and the endpoint leads there.
+pub(crate) fn promote_after(sim: &mut Simulation, millis: u64) {
+    sim.run_until(millis);
     let world = &sim.world;
-    world.masters[1].promote(world, &world.masters[0], now() - ms(1_100));
+    world.masters[1].promote(world, &world.masters[0], BEGIN - ms(100));
     for client in 0..world.setting.clients {
         world.network().set_endpoint(client, &[1]);
     }
 }
 
-/// One client [holds](hold) `r0` while `m1` is [promoted](promote).
+/// One client [holds](hold) `r0` while `m1` is [promoted](promote_after).
 pub(crate) fn promotion(is_shared: bool, needs_replica: bool) -> (Simulation, Receiver<bool>) {
     let mut sim = endpoint(needs_replica);
     let is_kept = hold(&mut sim, 0, is_shared);
-    promote(&mut sim);
+    promote_after(&mut sim, 1_000);
     (sim, is_kept)
 }
 
@@ -136,7 +136,7 @@ fn s24_a_reader_keeps_its_lock_if_another_reader_removes_the_stale_key() {
     for lag in 0..8 {
         let mut sim = endpoint(false);
         let readers = [0, 1].map(|client| hold(&mut sim, client, true));
-        promote(&mut sim);
+        promote_after(&mut sim, 1_000);
         sim.world.masters[1].plant("r0", STALE);
         disconnect(&sim, &[Set::Caller, Set::Library]);
         run_until_true(&mut sim, 1_000..1_200, |sim| {
@@ -163,7 +163,7 @@ fn s24_an_extension_keeps_the_lock_if_another_one_removes_the_stale_key() {
             let extended = extension.await;
             (guard.is_valid(), extended)
         });
-        promote(&mut sim);
+        promote_after(&mut sim, 1_000);
         sim.world.masters[1].plant("r0", STALE);
         disconnect(&sim, &[Set::Caller, Set::Library]);
         sim.run_until(3_000);
