@@ -1,5 +1,6 @@
 //! New masters and clients for one play of a script, and the measurement of its steps.
 
+use std::env;
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,9 @@ pub const DELAY: Duration = Duration::from_millis(40);
 
 /// Outlasts every script, so that no extension falls into a step.
 pub const TTL: Duration = Duration::from_secs(120);
+
+/// With the variable `HOSTED`, the masters may evict keys, so locks get copies in the ledger.
+const HOSTED: &[&str] = &["--maxmemory", "2gb", "--maxmemory-policy", "volatile-lru"];
 
 pub type Script = fn(&mut Scene) -> LocalBoxFuture<'_, ()>;
 
@@ -69,7 +73,8 @@ pub struct Scene {
 }
 
 pub async fn play(script: Script, interface: Interface, size: usize, pass: Pass) -> Vec<Step> {
-    let fleet = Fleet::start(3).await;
+    let arguments = env::var_os("HOSTED").map_or(&[][..], |_| HOSTED);
+    let fleet = Fleet::start_with(3, arguments).await;
     let relays = fleet.proxies().await;
     for relay in &relays {
         relay.replies(Flow::Delay(DELAY));
