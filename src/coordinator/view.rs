@@ -26,6 +26,10 @@ impl MastersView for Masters {
         self.all[master].outage().is_none()
     }
 
+    fn refuses_writes(&self, master: usize) -> bool {
+        self.all[master].write_refusal().is_some()
+    }
+
     fn can_vote(&self, master: usize) -> bool {
         self.all[master].can_vote()
     }

@@ -13,6 +13,7 @@ use crate::{Ask, at_millis};
 pub(crate) struct Servers {
     pub takeovers: [Option<Takeover>; 3],
     pub reachable: MasterSet,
+    pub refusing: MasterSet,
     pub voting: MasterSet,
     pub quarantine: Quarantine,
 }
@@ -22,6 +23,7 @@ impl Servers {
         Self {
             takeovers: [None; 3],
             reachable: MasterSet::first(3),
+            refusing: MasterSet::EMPTY,
             voting: MasterSet::first(3),
             quarantine: Quarantine::of(ms(1_000)),
         }
@@ -58,6 +60,10 @@ impl MastersView for Servers {
 
     fn is_reachable(&self, master: usize) -> bool {
         self.reachable.contains(master)
+    }
+
+    fn refuses_writes(&self, master: usize) -> bool {
+        self.refusing.contains(master)
     }
 
     fn can_vote(&self, master: usize) -> bool {

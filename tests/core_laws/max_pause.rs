@@ -40,7 +40,7 @@ fn s20_with_a_limited_pause_the_repairs_of_a_restarted_master_stay_frequent() {
         let now = at_millis(200);
         let pauses = (0..20).map(|_| {
             record.schedule_repairs(&servers, now, set(&[0, 1]));
-            let pause = record.repair_due_in(now);
+            let pause = record.repair_due_in(&servers, now);
             record.record_repair(now);
             pause
         });

@@ -189,9 +189,9 @@ fn s09_repairs_of_one_master_back_off_without_delaying_another() {
     let mut pause = |reachable: &[usize], changed: &[usize]| {
         servers.reachable = set(reachable);
         record.schedule_repairs(&servers, now, set(changed));
-        let pause = record.repair_due_in(now)?;
+        let pause = record.repair_due_in(&servers, now)?;
         record.record_repair(now);
-        assert_eq!(record.repair_due_in(now), None);
+        assert_eq!(record.repair_due_in(&servers, now), None);
         Some(pause)
     };
     assert_eq!(
@@ -216,9 +216,29 @@ fn s09_a_scheduled_repair_waits_for_its_turn_unless_the_master_leaves() {
     let now = at_millis(10);
     for changed in [set(&[0]), set(&[0]), set(&[])] {
         record.schedule_repairs(&servers, now, changed);
-        assert_eq!(record.repair_due_in(now), Some(Duration::ZERO));
+        assert_eq!(record.repair_due_in(&servers, now), Some(Duration::ZERO));
     }
     servers.reachable = set(&[1, 2]);
     record.schedule_repairs(&servers, now, set(&[]));
-    assert_eq!(record.repair_due_in(now), None);
+    assert_eq!(record.repair_due_in(&servers, now), None);
+}
+
+#[test]
+fn s09_a_master_that_refuses_writes_is_repaired_once_a_second_unless_it_had_a_grant() {
+    let (missed, now) = (TakeStatus::Missed, at_millis(200));
+    for (takes, restarted, expected) in [
+        ([missed, granted(0), granted(0)], &[][..], [800, 1_000]),
+        ([missed, missed, granted(0)], &[], [0, 10]),
+        ([granted(0); 3], &[0], [0, 10]),
+    ] {
+        let (mut record, mut servers) = (held(takes), Servers::replaced(restarted, 0));
+        servers.refusing = set(&[0]);
+        let pauses = [(); 2].map(|()| {
+            record.schedule_repairs(&servers, now, set(&[0, 1, 2]));
+            let pause = record.repair_due_in(&servers, now);
+            record.record_repair(now);
+            pause
+        });
+        assert_eq!(pauses, expected.map(|millis| Some(ms(millis))), "{takes:?}");
+    }
 }

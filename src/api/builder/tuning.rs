@@ -80,7 +80,8 @@ impl Builder {
     /// [fenced](crate::Request::fenced), or to [port a plain `SET NX`](crate::guide::migrating),
     /// which has no pause at all.
     /// Allow a few seconds: a holder needs up to 0.5 s to reconnect, 1 to 2 s to notice a failover,
-    /// and over 5 s if its connection died without a reset.
+    /// and over 5 s if its connection died without a reset. It then sets several thousand keys a second,
+    /// so allow more if a process holds very many locks.
     ///
     /// - Set the limit in all clients of a lock. A client without the limit waits out the full
     ///   pause itself, but other clients can still take its locks once their limit has passed. It

@@ -78,6 +78,8 @@ pub(crate) trait MastersView {
     fn takeover(&self, master: usize) -> Option<Takeover>;
     /// Whether the master is connected or connecting, and not silent.
     fn is_reachable(&self, master: usize) -> bool;
+    /// Whether the master is known to refuse all writes, as when it is out of memory.
+    fn refuses_writes(&self, master: usize) -> bool;
     /// Whether the master would be asked for a new lock.
     fn can_vote(&self, master: usize) -> bool;
 }

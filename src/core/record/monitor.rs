@@ -13,6 +13,9 @@ pub(crate) const REPAIR_PAUSE: Duration = Duration::from_millis(10);
 /// The upper limit of the delay between two repairs: a quarter of the default TTL.
 const LONGEST_REPAIR_PAUSE: Duration = Duration::from_millis(2_500);
 
+/// The least delay before a repair that its master would refuse. Most locks are released sooner.
+const REFUSED_REPAIR_PAUSE: Duration = Duration::from_secs(1);
+
 /// With `max_pause`, a restarted master soon votes again, so putting the key back is urgent. The
 /// delay between repairs then doubles only this often, to 160 ms.
 const MAX_DOUBLINGS_IF_URGENT: u32 = 4;
@@ -64,19 +67,25 @@ impl LockRecord {
 
     /// The time until the next repair, or `None` if none is scheduled. A master's first repair is
     /// due at once. Further ones back off, because another client's value may occupy the key for
-    /// long.
-    pub(crate) fn repair_due_in(&self, now: Moment) -> Option<Duration> {
+    /// long. A master that refuses all writes is not hurried, unless it has granted the lock before.
+    pub(crate) fn repair_due_in(&self, view: &impl MastersView, now: Moment) -> Option<Duration> {
+        let wanted = self.masters_where(|_, row| row.wants_repair);
+        if wanted.is_empty() {
+            return None;
+        }
         let pause = if self.is_repeated_repair() {
             REPAIR_PAUSE * 2_u32.saturating_pow(self.repair_backoff.doublings)
         } else {
             Duration::ZERO
         };
-        let due = self
-            .repair_backoff
-            .last_repair_at
-            .after(pause.min(LONGEST_REPAIR_PAUSE));
-        let is_wanted = self.rows.iter().any(|row| row.wants_repair);
-        is_wanted.then(|| due.since(now))
+        let last = self.repair_backoff.last_repair_at;
+        let mut due = last.after(pause.min(LONGEST_REPAIR_PAUSE));
+        let would_refuse =
+            |master: usize| !self.rows[master].has_grant() && view.refuses_writes(master);
+        if wanted.iter().all(would_refuse) {
+            due = due.max(last.max(self.requested_at).after(REFUSED_REPAIR_PAUSE));
+        }
+        Some(due.since(now))
     }
 
     /// Records that the scheduled repair has run, successfully or not, and advances the backoff.

@@ -70,7 +70,7 @@ impl MasterRow {
     }
 
     /// Whether a grant is stored for this master, even one that has run out.
-    fn has_grant(&self) -> bool {
+    pub(super) fn has_grant(&self) -> bool {
         match self.grant {
             LastGrant::None => false,
             LastGrant::FromRequest { .. } => true,

@@ -94,6 +94,9 @@ mod tests {
         fn is_reachable(&self, _: usize) -> bool {
             true
         }
+        fn refuses_writes(&self, _: usize) -> bool {
+            false
+        }
         fn can_vote(&self, _: usize) -> bool {
             true
         }

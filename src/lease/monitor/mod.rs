@@ -155,7 +155,7 @@ impl Monitor {
             let reclaimable = record.reclaimable(&**masters, now);
             self.must_poll_for_reclaim = !reclaimable.is_empty();
             record.schedule_repairs(&**masters, now, suspects.union(reclaimable));
-            record.repair_due_in(now)
+            record.repair_due_in(&**masters, now)
         });
         if repair_due_in == Some(Duration::ZERO)
             && let Some(_slot) = acquire_slot(lease, masters).await
@@ -192,7 +192,7 @@ impl Monitor {
     fn next_run_in(&self, lease: &LeaseState) -> Option<Duration> {
         let extension = self.auto_extend.due_in(lease);
         let reclaim = self.must_poll_for_reclaim.then_some(POLL_INTERVAL);
-        let repair = lease.with_record(|record, now| record.repair_due_in(now));
+        let repair = lease.with_record(|record, now| record.repair_due_in(&*self.masters, now));
         let pauses = [extension, reclaim, repair].into_iter().flatten();
         Some(pauses.fold(lease.expire_if_due().ok()?, Duration::min))
     }

@@ -47,6 +47,10 @@ impl<const N: usize> MastersView for Servers<N> {
         true
     }
 
+    fn refuses_writes(&self, _: usize) -> bool {
+        false
+    }
+
     fn can_vote(&self, _: usize) -> bool {
         true
     }
